@@ -1,8 +1,5 @@
 # Commands for developers. `just` lists them.
 
-# All recipes use the build settings of the gate.
-set dotenv-path := ".ci/env.sh"
-
 # The tests of the whole system, on the build that `just long` uses too.
 optimised := "cargo test --release -p thalweg-tests --features planted-bugs"
 
@@ -21,27 +18,27 @@ fix:
 # Generate the Rust code of the protos, and the stubs of the client libraries
 protos:
     cargo run -p thalweg-proto-generator
-    scripts/client-stubs
+    tools/client-stubs
     console/build.sh
 
-# Build the web console into src/http/assets (needs Node.js)
+# Build the web console into src/protocols/http/assets (needs Node.js)
 console:
     console/build.sh
 
 # Run a cluster with traffic, a lagging group and a stopped broker, and print the link to its console
 console-demo *ARGS:
     cargo build
-    scripts/console-demo {{ARGS}}
+    tools/console-demo {{ARGS}}
 
 # Build the manual as a site with search, and print the path of its first page
 site:
-    @scripts/site
+    @tools/site
 
 # Run the quick tests, or those whose names contain a filter: `just test queues`
 test *ARGS:
     cargo test --workspace --no-fail-fast {{ARGS}}
 
-# Build and run only one crate's tests, also the slow ones: `just unit thalweg-core queue`
+# Build and run only one crate's tests, also the slow ones: `just unit thalweg-types queue`
 unit crate *FILTER:
     cargo test --tests -p thalweg-unit-build -p {{crate}} -- --include-ignored {{FILTER}}
 
@@ -55,24 +52,24 @@ long *STEPS:
 
 # Build the optimised program of `just long` for a trial, and print its path
 build-optimised:
-    @scripts/build-optimised
+    @tools/build-optimised
 
 # Run all benchmarks against new servers, or those with these names: `just bench tls groups`
 bench *ARGS:
-    program="${THALWEG_BINARY:-$(scripts/build-optimised)}" && THALWEG_BINARY="$program" scripts/bench {{ARGS}}
+    program="${THALWEG_BINARY:-$(tools/build-optimised)}" && THALWEG_BINARY="$program" tools/bench {{ARGS}}
 
 # Run the micro-benchmarks of record batches, the metadata and the log
 micro-bench:
-    cargo bench -p thalweg-core -p thalweg-log -- --quick
+    cargo bench -p thalweg-types -p thalweg-metadata -p thalweg-log -- --quick
 
 # Build the container image and try it (needs Docker)
 check-image:
     cargo build --profile image --locked
-    scripts/check-image target/image/thalweg
+    tools/check-image target/image/thalweg
 
 # Check the dashboards and alerts with a real Prometheus, or only some causes: `just check-monitoring no-worker`
 check-monitoring *ARGS:
-    program="${THALWEG_BINARY:-$(scripts/build-optimised)}" && scripts/check-monitoring "$program" {{ARGS}}
+    program="${THALWEG_BINARY:-$(tools/build-optimised)}" && tools/check-monitoring "$program" {{ARGS}}
 
 # Run the property tests with other random inputs than CI: `just properties 7`
 properties seed:
@@ -80,7 +77,7 @@ properties seed:
 
 # Run a fuzz target (needs a nightly toolchain and cargo-fuzz)
 fuzz target="batch_check" seconds="60":
-    cargo +nightly fuzz run --fuzz-dir fuzz {{target}} -- -max_total_time={{seconds}}
+    cargo +nightly fuzz run --fuzz-dir tests/fuzz {{target}} -- -max_total_time={{seconds}}
 
 # Run the Python example against a running broker
 python:
@@ -127,10 +124,14 @@ takeover rounds="20" offsets="100000":
 many partitions="10000":
     THALWEG_MANY_PARTITIONS={{partitions}} {{optimised}} --test cluster -- --include-ignored --nocapture many::
 
+# Grow a cluster under uneven load, lose a broker and shrink it, and print how even the load is
+scale:
+    {{optimised}} --test cluster -- --include-ignored --nocapture scaling::grow_and_shrink
+
 # Restart every process of a cluster under load, one after the other, for this number of rounds
 roll rounds="5":
     THALWEG_ROLL_ROUNDS={{rounds}} {{optimised}} --test cluster -- --include-ignored --nocapture rolling::a_rolling_restart
 
-# Upgrade a cluster under load from an older version: `just upgrade-from path/to/old/thalweg`
+# Upgrade a cluster under load from the last release: `just upgrade-from path/to/old/thalweg`
 upgrade-from old:
     THALWEG_OLD_BINARY={{old}} {{optimised}} --test cluster -- --include-ignored --nocapture rolling::a_rolling_upgrade

@@ -1,12 +1,10 @@
 #!/usr/bin/env bash
 # The parts that .ci/run and .ci/long share.
-source .ci/env.sh
 source .ci/steps.sh
 
-# The commits of the releases that upgrades and programs are tested with, from the first to the latest.
-releases=(6632d19 d6024d5 d9270c01 7d67388f a20ef8d2)
+# The commit of the release that upgrades and programs are tested with. tests/stored has the data of all releases.
 # shellcheck disable=SC2034  # The scripts that load this file use it.
-latest_release=${releases[-1]}
+latest_release=a20ef8d2
 
 # More tests run at the same time than there are processors, because many wait.
 export RUST_TEST_THREADS=$((2 * $(nproc)))
@@ -21,6 +19,6 @@ export MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS:-}"
 # Runs tests with nextest, and records those that fail.
 nextest() {
     local program
-    program=$(scripts/tool cargo-nextest)
+    program=$(tools/tool cargo-nextest)
     record_failed_tests "$program" nextest run "$@"
 }

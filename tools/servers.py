@@ -1,4 +1,4 @@
-"""Starts Thalweg's servers for scripts, on free loopback ports. Shell scripts use scripts/with-dev."""
+"""Starts Thalweg's servers for scripts, on free loopback ports. Shell scripts use tools/with-dev."""
 
 import json
 import random

@@ -2,8 +2,8 @@
 
 use crate::internal::v1 as internal;
 use crate::{ApiError, v1};
-use thalweg_core::Timestamp;
-use thalweg_core::access::{
+use thalweg_types::Timestamp;
+use thalweg_types::access::{
     AccessChange, AccessRule, Login, Operation, PasswordHash, PatternType, Principal, Quota, Reader,
     ResourceType, RoleMember, ScramChange, ScramKeys, ScramMechanism, Token, TokenId, User,
 };

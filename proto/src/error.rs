@@ -9,9 +9,8 @@ use crate::v1;
 use prost::Message;
 use std::fmt;
 use std::time::Duration;
-use thalweg_core::metadata::Refusal;
-use thalweg_core::topic_changes::Skipped;
-use thalweg_core::{BrokerId, CoordinatorId, ErrorCode, LeaderEpoch, Offset, Retriable};
+use thalweg_types::topic_changes::Skipped;
+use thalweg_types::{BrokerId, CoordinatorId, ErrorCode, LeaderEpoch, Offset, Refusal, Retriable};
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 use tonic_types::{BadRequest, ErrorInfo, FieldViolation, RetryInfo};
@@ -40,6 +39,10 @@ pub const WARNING_HEADER: &str = "thalweg-warning";
 pub const ITEM_ERRORS_HEADER: &str = "thalweg-item-errors";
 /// The value of [`ITEM_ERRORS_HEADER`] for a caller that checks the `error` of each item in the response.
 pub const ITEM_ERRORS_IN_RESPONSE: &str = "in-response";
+/// The header of a request that names the caller's cluster. A broker of another cluster refuses the call.
+pub const CLUSTER_ID_HEADER: &str = "thalweg-cluster-id";
+/// The trailer of that refusal, with the value `true`. The call had no effect.
+pub const OTHER_CLUSTER_TRAILER: &str = "thalweg-other-cluster";
 /// The delay in the `RetryInfo` of retriable errors.
 const DEFAULT_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -529,6 +532,7 @@ pub fn grpc_code(code: ErrorCode) -> Code {
         | E::IncompatibleSchema
         | E::SchemaInUse
         | E::ForceRequired
+        | E::RecordNotPending
         | E::ProducerFenced => Code::FailedPrecondition,
         E::TransactionAborted | E::TransactionTimedOut | E::OffsetConflict => Code::Aborted,
         E::LeaderNotAvailable

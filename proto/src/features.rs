@@ -2,7 +2,7 @@
 
 use crate::ApiError;
 use crate::internal::v1 as wire;
-use thalweg_core::metadata::FeatureLevels;
+use thalweg_types::feature_level::FeatureLevels;
 
 impl wire::FeatureLevels {
     /// The levels that this program supports.
@@ -12,9 +12,9 @@ impl wire::FeatureLevels {
     };
 }
 
-/// The levels in a message. A message without levels comes from an old version.
+/// The levels in a message.
 ///
-/// Errors: `INVALID_REQUEST` if the range is invalid.
+/// Errors: `INVALID_REQUEST` if the range is missing or invalid.
 pub fn levels(said: Option<wire::FeatureLevels>) -> Result<FeatureLevels, ApiError> {
     let wire::FeatureLevels { min, max } = said.unwrap_or_default();
     FeatureLevels::from_reported(min, max).ok_or_else(|| {
@@ -30,8 +30,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_process_without_levels_supports_level_1() {
-        assert_eq!(levels(None).unwrap(), FeatureLevels::NOT_REPORTED);
+    fn a_process_must_report_a_range_of_levels() {
+        assert!(levels(None).is_err());
         assert_eq!(levels(Some(wire::FeatureLevels::SUPPORTED)).unwrap(), FeatureLevels::SUPPORTED);
         for (min, max) in [(2, 1), (0, 1), (1, 70_000)] {
             assert!(levels(Some(wire::FeatureLevels { min, max })).is_err(), "{min} to {max}");

@@ -25,6 +25,8 @@ pub enum Item<'a> {
     Partition(&'a str, i32),
     /// The whole job of a restore.
     Restore,
+    /// The change of some of the delayed records that a request names.
+    DelayedRecords,
 }
 
 impl fmt::Display for Item<'_> {
@@ -35,6 +37,7 @@ impl fmt::Display for Item<'_> {
             Item::Numbered(kind, number) => write!(f, "{kind} {number}"),
             Item::Partition(topic, partition) => write!(f, "partition {partition} of {topic:.255}"),
             Item::Restore => f.write_str("the restore"),
+            Item::DelayedRecords => f.write_str("the change of delayed records"),
         }
     }
 }
@@ -108,6 +111,9 @@ responses! {
 
     SettleResponse => failed!(response.failures, |failure| Item::Numbered("settlement", failure.index.into())),
     RedriveDeadLettersResponse => failed!(response.refused, |letter| Item::Numbered("letter", letter.offset)),
+
+    CancelDelayedRecordsResponse => of_delayed_records(response.error.as_ref()),
+    RescheduleDelayedRecordsResponse => of_delayed_records(response.error.as_ref()),
 
     AddOffsetsResponse => failed_partitions!(response.results),
     DescribeProducersResponse => failed_partitions!(response.partitions),
@@ -227,6 +233,10 @@ fn of_search(response: &v1::SearchResponse) -> Vec<ItemError<'_>> {
         .collect()
 }
 
+fn of_delayed_records(error: Option<&v1::Error>) -> Vec<ItemError<'_>> {
+    Vec::from_iter(error.map(|error| ItemError { index: 0, item: Item::DelayedRecords, error }))
+}
+
 fn of_restored_topic(topic: &v1::RestoreStoredTopicResponse) -> Vec<ItemError<'_>> {
     let item = Item::Named("topic", &topic.name);
     let refusals = topic.refusals.iter().map(|error| ItemError { index: 0, item, error });
@@ -264,7 +274,7 @@ mod tests {
 
     /// The status of a write whose records alternate between a partition that succeeds and one that fails.
     fn status_of_write(records: i32) -> (Status, Vec<Detail>) {
-        let error = ApiError::new(thalweg_core::ErrorCode::MessageTooLarge, "\u{e4}".repeat(5_000));
+        let error = ApiError::new(thalweg_types::ErrorCode::MessageTooLarge, "\u{e4}".repeat(5_000));
         let failed = v1::ProduceResult { partition: 1, error: Some(error.to_proto()), ..Default::default() };
         let positions =
             (0..records).map(|index| v1::RecordPosition { partition: index % 2, ..Default::default() });

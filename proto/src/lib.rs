@@ -2,8 +2,8 @@
 #![forbid(unsafe_code)]
 
 pub mod access;
+pub mod calls;
 pub mod codec;
-pub mod convert;
 #[cfg(test)]
 mod descriptors;
 pub mod error;
@@ -22,6 +22,7 @@ mod transaction_writes;
 mod unary;
 
 pub use error::{ApiError, Detail, grpc_code};
+pub use queue::PriorityBacklog;
 
 /// The gRPC header with the epoch of the coordinator's lease, in decimal. A coordinator sends it when it
 /// writes to an internal topic.

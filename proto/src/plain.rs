@@ -12,9 +12,10 @@ use crate::v1;
 use bytes::{Buf, Bytes};
 use prost::Message;
 use prost::encoding::{self, DecodeContext, WireType, decode_key, decode_varint};
-use thalweg_core::Timestamp;
-use thalweg_core::batch::{BatchBuilder, HEADER_LEN, Header};
-use thalweg_core::compression::Compression;
+use thalweg_types::Timestamp;
+use thalweg_types::batch::{BatchBuilder, HEADER_LEN, Header};
+use thalweg_types::compression::Compression;
+use thalweg_types::units::check_epoch_millis;
 
 /// The field `records` of a `ProduceRequest`.
 const REQUEST_RECORDS: u32 = 3;
@@ -104,7 +105,7 @@ impl PlainRequest {
                         headers.push(ordinary_header(bytes, &is_ordinary)?);
                     }
                     (RECORD_TIMESTAMP, Value::Number(millis)) => {
-                        timestamp = Timestamp(millis.try_into().ok()?)
+                        timestamp = check_epoch_millis(millis.cast_signed()).ok()?;
                     }
                     (RECORD_OFFSET | RECORD_TIMESTAMP_TYPE, Value::Number(_)) => {}
                     _ => return None,

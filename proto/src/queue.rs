@@ -1,13 +1,12 @@
-//! Converts between the messages about queues and the types of `thalweg_core::queue`.
+//! Converts between the messages about queues and the types of `thalweg_queue_rules`.
 
 use crate::internal::v1 as internal;
 use crate::internal::v1::queue_call::Step;
-use crate::internal::v1::scan_request::From as ScanStart;
 use crate::v1;
-use std::time::Duration;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::queue::{DeadRange, Holder, ScanFrom, ScanOrder, ScanResult, Scanned};
-use thalweg_core::{Timestamp, TopicName};
+use std::collections::BTreeMap;
+use thalweg_types::queue::settings::{FILTER, PRIORITY};
+use thalweg_types::queue::{Holder, Priority};
+use thalweg_types::{TopicIdPartition, TopicName};
 
 impl internal::QueuedPartition {
     /// A partition of the topic with this name.
@@ -29,64 +28,24 @@ impl From<Holder> for internal::LockHolder {
     }
 }
 
-impl internal::ScanRequest {
-    /// The request for an order. The leader may wait for records for `wait`.
-    pub fn new(group_id: &str, order: &ScanOrder, wait: Duration) -> Self {
-        let (from, last_leader_epoch) = match order.from {
-            ScanFrom::Offset(offset, epoch) => (ScanStart::Offset(offset), epoch),
-            ScanFrom::Time(time) => (ScanStart::TimestampMs(time.as_millis()), None),
-        };
-        Self {
-            partition: Some(internal::QueuedPartition::new(&order.topic, order.at)),
-            from: Some(from),
-            last_leader_epoch,
-            is_read_committed: order.is_read_committed,
-            with_keys: order.with_keys,
-            group_id: group_id.to_owned(),
-            known_from: order.known_from,
-            max_records: order.max_records,
-            max_wait_ms: wait.as_millis().try_into().unwrap_or(u32::MAX),
-        }
+impl v1::ConfigureQueueRequest {
+    /// Whether the request sets or unsets the filter.
+    pub fn names_filter(&self) -> bool {
+        self.set.contains_key(FILTER) || self.unset.iter().any(|name| name == FILTER)
     }
-}
 
-impl From<internal::ScanResponse> for ScanResult {
-    fn from(answer: internal::ScanResponse) -> ScanResult {
-        let scanned = |one: internal::ScannedRecords| Scanned {
-            offsets: one.offset..one.offset.saturating_add(one.count.into()),
-            key: one.key_hash,
-            timestamp: Timestamp(one.timestamp_ms),
-            record_bytes: one.record_bytes,
-        };
-        ScanResult {
-            records: answer.records.into_iter().map(scanned).collect(),
-            next: answer.next_offset,
-            epoch: answer.last_leader_epoch,
-            log_start: answer.log_start_offset,
-            is_at_end: answer.is_at_end,
-            lost_records: answer.lost_records,
-            replaced: answer.replaced_offsets,
-            batches: answer.batches.iter().map(|batch| batch.offset..batch.end_offset).collect(),
-        }
-    }
-}
-
-impl From<DeadRange> for v1::DeadRecords {
-    /// The topic and the partition are not set.
-    fn from(range: DeadRange) -> Self {
-        Self {
-            offset: range.offsets.start,
-            last_offset: range.offsets.end - 1,
-            delivery_count: range.deliveries.into(),
-            reason: range.reason.to_string(),
-            is_copied: range.is_copied,
-            ..Self::default()
-        }
+    /// The topics that the queue reads from now on: those of `topics`, and those of a valid priority. They can repeat.
+    pub fn added_topics(&self) -> Vec<String> {
+        let priority =
+            self.set.get(PRIORITY).and_then(|text| Priority::parse(text.trim())).unwrap_or_default();
+        let mut topics = self.topics.clone();
+        topics.extend(priority.topics().iter().map(TopicName::to_string));
+        topics
     }
 }
 
 impl v1::QueuePartition {
-    /// The sums of the counts of partitions, with the first topic, the greatest age and the first problem.
+    /// The sums of the counts of partitions, with the first topic and its priority, the greatest age and the first problem.
     /// A count or an offset is absent if that of a partition is.
     pub fn sum(partitions: &[Self]) -> Self {
         let sum = |count: fn(&Self) -> i64| partitions.iter().map(count).fold(0, i64::saturating_add);
@@ -105,6 +64,9 @@ impl v1::QueuePartition {
             accepted_total: sum_if_known(|one| one.accepted_total),
             retried_total: sum_if_known(|one| one.retried_total),
             expired_total: sum_if_known(|one| one.expired_total),
+            skipped_total: sum_if_known(|one| one.skipped_total),
+            priority: partitions.first().map_or(0, |one| one.priority),
+            is_lookahead_full: partitions.iter().any(|one| one.is_lookahead_full),
             oldest_age_ms: partitions.iter().filter_map(|one| one.oldest_age_ms).max(),
             problem: problem.cloned().unwrap_or_default(),
             start_offset: sum_if_known(|one| one.start_offset),
@@ -129,7 +91,7 @@ impl v1::QueuePartition {
     }
 
     /// The counts and the age, with the names that they have in JSON.
-    pub fn figures(&self) -> [(&'static str, Option<i64>); 10] {
+    pub fn figures(&self) -> [(&'static str, Option<i64>); 11] {
         [
             ("waiting", self.known_waiting()),
             ("locked", Some(self.locked)),
@@ -140,12 +102,50 @@ impl v1::QueuePartition {
             ("accepted_total", self.accepted_total),
             ("retried_total", self.retried_total),
             ("expired_total", self.expired_total),
+            ("skipped_total", self.skipped_total),
             ("oldest_age_ms", self.oldest_age_ms),
         ]
     }
 }
 
+/// The topics of a queue that have one priority.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PriorityBacklog<'a> {
+    /// Their rank. 1 is the highest.
+    pub priority: u32,
+    /// Their names, in order.
+    pub topics: Vec<&'a str>,
+    /// Their waiting and locked records. `None` if the queue's whole backlog is unknown or hidden.
+    pub backlog: Option<i64>,
+}
+
 impl v1::DescribeQueueResponse {
+    /// The sums of the partitions. If the backlog is unknown, so is the number of waiting records: the queue may
+    /// have more partitions than the caller sees.
+    pub fn sum(&self) -> v1::QueuePartition {
+        let sum = v1::QueuePartition::sum(&self.partitions);
+        v1::QueuePartition { log_end_offset: self.backlog.and(sum.log_end_offset), ..sum }
+    }
+
+    /// The backlog of each priority, the highest first. Empty if the queue has no priorities.
+    pub fn priorities(&self) -> Vec<PriorityBacklog<'_>> {
+        let mut all = BTreeMap::new();
+        for one in self.partitions.iter().filter(|one| one.priority > 0) {
+            let empty = PriorityBacklog {
+                priority: one.priority,
+                topics: Vec::new(),
+                backlog: self.backlog.map(|_| 0),
+            };
+            let level = all.entry(one.priority).or_insert(empty);
+            if level.topics.last() != Some(&one.topic.as_str()) {
+                level.topics.push(&one.topic);
+            }
+            level.backlog =
+                level.backlog.map(|sum| sum.saturating_add(one.waiting).saturating_add(one.locked));
+        }
+        all.into_values().collect()
+    }
+
     /// The names of the topics that the queue reads, in order.
     pub fn topics(&self) -> Vec<&str> {
         let mut topics = Vec::from_iter(self.partitions.iter().map(|one| one.topic.as_str()));
@@ -177,7 +177,18 @@ impl v1::ListGroupsRequest {
 
 #[cfg(test)]
 mod tests {
-    use crate::v1::QueuePartition;
+    use crate::v1::{DescribeQueueResponse, QueuePartition};
+
+    #[test]
+    fn the_waiting_records_of_a_queue_are_known_only_with_its_backlog() {
+        let visible = QueuePartition { start_offset: Some(0), log_end_offset: Some(0), ..Default::default() };
+        let waiting = |partitions, backlog| {
+            DescribeQueueResponse { partitions, backlog, ..Default::default() }.sum().known_waiting()
+        };
+        assert_eq!(waiting(vec![visible.clone()], Some(0)), Some(0));
+        assert_eq!(waiting(vec![visible], None), None);
+        assert_eq!(waiting(Vec::new(), None), None);
+    }
 
     #[test]
     fn the_backlog_includes_locked_records_and_is_absent_if_any_part_is_unknown() {

@@ -66,6 +66,7 @@ impl Reply {
             Reply::SchemaLog(answer) => size_of_val(answer.records.as_slice()),
             Reply::CommitOffsets(answer) => size_of_val(answer.results.as_slice()),
             Reply::FetchOffsets(answer) => size_of_val(answer.offsets.as_slice()),
+            Reply::ConfigureGroup(answer) => size_of_val(answer.offsets.as_slice()),
             Reply::ListGroups(answer) => size_of_val(answer.groups.as_slice()),
             Reply::DescribeGroup(answer) => {
                 answer.groups.iter().filter_map(|result| result.group.as_ref()).map(entries_of).sum::<usize>()
@@ -81,8 +82,8 @@ impl Reply {
                 let partitions = answer.transactions.iter().flat_map(|one| &one.partitions);
                 partitions.map(|topic| size_of_val(topic) + size_of_val(topic.partitions.as_slice())).sum()
             }
-            Reply::RefusedWrites(answer) => size_of_val(answer.writes.as_slice()),
             Reply::InitProducer(_)
+            | Reply::RefusedWrites(_)
             | Reply::ReportWrites(_)
             | Reply::JoinTransaction(_)
             | Reply::EndTransaction(_)

@@ -114,7 +114,7 @@ fn scan_fields(
 mod tests {
     use super::*;
     use prost::Message;
-    use thalweg_core::ErrorCode;
+    use thalweg_types::ErrorCode;
 
     fn records(count: usize, headers: usize) -> v1::ProduceRequest {
         let header = v1::Header::default();

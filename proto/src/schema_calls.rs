@@ -3,8 +3,8 @@
 use crate::{ApiError, v1};
 use bytes::Bytes;
 use prost::Message;
-use thalweg_core::ErrorCode;
-use thalweg_core::batch::Header;
+use thalweg_types::ErrorCode;
+use thalweg_types::batch::Header;
 
 /// The most records or texts in one request, and the most bytes unless it has only one.
 const PAGE: (usize, usize) = (5_000, 1 << 20);

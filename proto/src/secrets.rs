@@ -33,9 +33,7 @@ impl fmt::Debug for v1::MirrorSource {
     /// Shows the addresses, which the audit log needs. One that is not valid may have a password in it.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let valid = Vec::from_iter(
-            self.bootstrap
-                .iter()
-                .filter(|address| address.parse::<thalweg_core::metadata::Endpoint>().is_ok()),
+            self.bootstrap.iter().filter(|address| address.parse::<thalweg_types::Endpoint>().is_ok()),
         );
         f.debug_struct("MirrorSource").field("bootstrap", &valid).finish_non_exhaustive()
     }

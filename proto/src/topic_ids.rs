@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use std::any::Any;
-use thalweg_core::TopicId;
+use thalweg_types::TopicId;
 
 /// The number of hexadecimal digits of an id.
 const DIGITS: usize = 32;

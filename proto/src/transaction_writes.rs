@@ -1,7 +1,7 @@
-//! Converts the refused writes of transactions to messages, and back.
+//! Converts the writes of transactions to messages, and back.
 
 use crate::internal::v1 as internal;
-use thalweg_core::transaction::{RefusedWrites, TransactionWrite, WriteKind, WriteTarget};
+use thalweg_types::transaction::{TransactionWrite, WriteContent, WriteKind, WriteTarget};
 
 impl From<TransactionWrite> for internal::TransactionWrite {
     fn from(write: TransactionWrite) -> internal::TransactionWrite {
@@ -12,7 +12,8 @@ impl From<TransactionWrite> for internal::TransactionWrite {
             WriteKind::Offset => internal::WriteKind::Offset,
             WriteKind::Group => internal::WriteKind::Group,
         };
-        internal::TransactionWrite { kind: kind.into(), group, topic, partition, end: write.end }
+        let WriteContent { start, end, digest } = write.content;
+        internal::TransactionWrite { kind: kind.into(), group, topic, partition, start, end, digest }
     }
 }
 
@@ -25,16 +26,7 @@ impl From<internal::TransactionWrite> for TransactionWrite {
             internal::WriteKind::Group => WriteKind::Group,
         };
         let target = WriteTarget::new(kind, &write.group, &write.topic, write.partition);
-        TransactionWrite { target, end: write.end }
-    }
-}
-
-impl From<&RefusedWrites> for internal::RefusedWrites {
-    fn from(refused: &RefusedWrites) -> internal::RefusedWrites {
-        internal::RefusedWrites {
-            version: refused.version,
-            writes: refused.writes().map(Into::into).collect(),
-            are_too_many: refused.are_too_many,
-        }
+        let content = WriteContent { start: write.start, end: write.end, digest: write.digest };
+        TransactionWrite { target, content }
     }
 }

@@ -1,8 +1,8 @@
 //! The code that all unary methods of the generated clients and servers share.
 //!
 //! tonic's code is generic over the types of the messages, so the compiler would copy it for each of more
-//! than 100 methods. Here the messages are boxed, and one copy serves all methods (ADR 24). Boxing a message
-//! does not copy its payloads. Streams keep tonic's typed code.
+//! than 100 methods. Here the messages are boxed, and one copy serves all methods (design/build.md). Boxing a
+//! message does not copy its payloads. Streams keep tonic's typed code.
 
 use crate::codec;
 use bytes::Bytes;

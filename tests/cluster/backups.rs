@@ -32,6 +32,8 @@ fn start_with(store: &Store, more: &[(&'static str, &str)]) -> Dev {
 /// Starts separate processes with empty disks.
 fn start_cluster(store: &Store, brokers: i32, internal_replicas: &'static str) -> Cluster {
     let controller_flags = vec![
+        // It would give the internal topics three replicas.
+        "--auto-balance=false",
         "--offsets-topic-partitions=3",
         "--offsets-topic-replication-factor",
         internal_replicas,

@@ -1,5 +1,6 @@
 //! Tests of the command line: flags, output, exit codes and errors.
 
+mod balancing;
 mod benching;
 mod consuming;
 mod describing;

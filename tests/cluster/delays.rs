@@ -1,4 +1,4 @@
-//! Delayed records and conditional writes. `scripts/check-conformance` tries them with each library.
+//! Delayed records and conditional writes. `tools/check-conformance` tries them with each library.
 
 mod commands;
 mod conditions;

@@ -1,4 +1,4 @@
-//! The HTTP API and gRPC-Web. `scripts/check-console` tries the page in a browser.
+//! The HTTP API and gRPC-Web. `tools/check-console` tries the page in a browser.
 
 mod lines;
 mod reading;
@@ -241,7 +241,7 @@ async fn the_openapi_file_has_the_parameters_that_the_broker_knows() {
             .filter(|(name, _)| *name != "options")
             .map(move |method| (path, method))
     }));
-    assert_eq!(operations.len(), 20);
+    assert_eq!(operations.len(), 21);
     for (path, (method, operation)) in operations {
         let line = format!("{} {}?unknown", method.to_uppercase(), path.replace("{topic}", "t"));
         let message = web.call(&line, &[], "").await.json()["error"]["message"].as_str().unwrap().to_owned();

@@ -1,4 +1,4 @@
-//! Tests of Kafka's protocol with single requests. `scripts/check-kafka-clients` and `scripts/kafka-suites` run
+//! Tests of Kafka's protocol with single requests. `tools/check-kafka-clients` and `tools/kafka-suites` run
 //! real clients.
 
 mod bad_input;

@@ -40,12 +40,19 @@ fn metrics_match_the_docs() {
             "2",
             "--transactions-topic-replication-factor",
             "1",
+            // A broker's counters of a partition end when the partition moves.
+            "--auto-balance=false",
         ],
         broker_flags: vec!["--kafka-listen", "127.0.0.1:0"],
         metrics: true,
         variables: [store.variables(), vec![("THALWEG_BACKUP".to_owned(), store.url.clone())]].concat(),
         ..Setup::default()
     });
+    // The balancer counts moves by their reason, from the first one on.
+    cluster.cli(&["topic", "create", "moved", "--partitions", "2", "--replication-factor", "1"]).run().ok();
+    cluster.cli(&["broker", "drain", "2"]).run().ok();
+    cluster.cli(&["broker", "drain", "2", "--cancel"]).run().ok();
+
     cluster.create_topic("events", 2, &["remote.storage.enable=true", "key.schema.validation=id"]);
     cluster.cli(&["backup", "create"]).run().ok();
     cluster.cli(&["produce", "events"]).input("one\ntwo\nthree\n").run().ok();
@@ -158,6 +165,7 @@ fn check_values(told: &BTreeMap<String, Vec<Family>>) {
     assert!(sum("thalweg_log_flush_duration_seconds", "service", "broker") >= 2.0);
     assert!(sum("thalweg_group_rebalances_total", "service", "coordinator") >= 1.0);
     assert!(sum("thalweg_raft_commit_duration_seconds", "service", "controller") >= 1.0);
+    assert!(sum("thalweg_controller_balancer_moves_started_total", "reason", "drain") >= 1.0);
     assert_eq!(sum("thalweg_controller_active", "service", "controller"), 1.0);
     assert_eq!(sum("thalweg_unclean_leader_elections_total", "service", "controller"), 0.0);
     assert_eq!(sum("thalweg_group_lag_records", "group", "readers"), 0.0);

@@ -7,11 +7,11 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
 use thalweg_proto::error::{MAYBE_WRITTEN_TRAILER, WARNING_HEADER};
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::v1::{self, subscribe_request::Command, subscribe_response::Event};
+use thalweg_types::ErrorCode;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
@@ -135,7 +135,7 @@ async fn records_that_exceed_one_batch_are_written_in_order_and_once() {
     );
 
     let mut late = records(&values);
-    late.records[39].timestamp_ms = Some(i64::MAX);
+    late.records[39].timestamp_ms = Some(99_999_999_999_999);
     api.create_topic(
         "strict",
         1,

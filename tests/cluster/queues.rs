@@ -1,6 +1,7 @@
-//! Queues. `scripts/check-conformance` tests the libraries' workers, and `scripts/kafka-suites` Kafka's share consumers.
+//! Queues. `tools/check-conformance` tests the libraries' workers, and `tools/kafka-suites` Kafka's share consumers.
 
 mod commands;
+mod compaction;
 mod dead_jobs;
 mod faults;
 mod figures;
@@ -8,8 +9,11 @@ mod http;
 mod job_control;
 mod ledger;
 mod logs;
+mod other_readers;
 mod records;
 mod retention;
+mod selection;
+mod selection_commands;
 mod workers;
 
 use crate::harness::{Api, Cli, Dev, eventually, repeated, within};

@@ -122,7 +122,7 @@ impl Input {
 
     /// Returns all lines, each with its newline.
     fn joined(&self) -> Vec<u8> {
-        self.lines().flat_map(|line| line.iter().copied().chain([b'\n'])).collect()
+        self.lines().flat_map(|line| line.iter().copied().chain(*b"\n")).collect()
     }
 
     /// Splits the lines into keys and values like `--key-separator`.

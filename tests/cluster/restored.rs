@@ -1,9 +1,11 @@
 //! Controllers are restored from an older backup, or lost. The brokers' data must be kept, restored and
 //! served.
 
-use crate::harness::{Cluster, Setup, copy_folder, eventually, group_json};
+use crate::harness::{Api, Cluster, Commands, Dev, Setup, copy_folder, eventually, group_json, refused};
 use serde_json::Value;
 use std::fs;
+use thalweg_types::ErrorCode;
+use tonic::Code;
 
 fn lines(from: usize, to: usize) -> String {
     (from..to).map(|n| format!("{n}\n")).collect()
@@ -193,7 +195,10 @@ fn lost_controllers_are_recovered_from_the_brokers() {
 
 #[test]
 fn the_records_of_a_broker_that_returns_after_a_restore_without_it_can_be_read() {
-    let mut cluster = Cluster::start_with(Setup { controllers: 1, brokers: 2, ..Setup::default() });
+    // The balancer could move the partition to the returning broker, and then there would be no advice.
+    let controller_flags = vec!["--auto-balance=false"];
+    let setup = Setup { controllers: 1, brokers: 2, controller_flags, ..Setup::default() };
+    let mut cluster = Cluster::start_with(setup);
     cluster.cli(&["topic", "create", "t", "--partitions", "2", "--replication-factor", "1"]).run().ok();
     let state = cluster.describe("t").remove(0);
     let (away, produce) = (state.replicas[0], ["produce", "t", "--partition", "0"]);
@@ -226,4 +231,37 @@ fn the_records_of_a_broker_that_returns_after_a_restore_without_it_can_be_read()
         (cluster.cli(&restore).run().code == 0).then_some(())
     });
     await_records(&cluster, "old", 50);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_topic_that_is_set_aside_is_reported_as_such_and_cannot_be_replaced() {
+    const ADVICE: &str = "thalweg cluster set-aside restore t";
+    let mut dev = Dev::start();
+    dev.ok("topic create t");
+    dev.write("t", "kept\n");
+    dev.stop();
+    fs::remove_dir_all(dev.data_dir().join("controller")).unwrap();
+    dev.restart();
+    eventually("the topic is known to be set aside", || {
+        dev.command("topic describe t").run().stderr.contains(ADVICE).then_some(())
+    });
+    for line in [
+        "consume t --until-end",
+        "produce t",
+        "topic create t",
+        "topic create first t",
+        "topic create t second third",
+    ] {
+        dev.command(line).input("new\n").run().refused(&[ADVICE]);
+    }
+    dev.ok("topic describe first second third");
+    let api = Api::connect(&dev).await;
+    let write = refused(api.produce_values("t", 0, &["new"]).await, Code::NotFound, ErrorCode::UnknownTopic);
+    let read = refused(api.fetch("t", 0, 0).await, Code::NotFound, ErrorCode::UnknownTopic);
+    assert!(write.message.contains(ADVICE) && read.message.contains(ADVICE), "{write}; {read}");
+    dev.command("topic describe other").run().refused(&["does not exist; create it first"]);
+
+    dev.ok("cluster set-aside restore t");
+    assert_eq!(dev.ok("consume t --until-end"), "kept\n");
 }

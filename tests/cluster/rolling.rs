@@ -1,24 +1,22 @@
 //! Rolling restarts: all processes of a cluster are restarted one after the other, as Kubernetes does it,
-//! while producers and a consumer group run. One test keeps the version, the other upgrades from an older
-//! version.
+//! while producers and a consumer group run. One test keeps the version, the other upgrades from the last
+//! release.
 //!
 //! | variable | what it does |
 //! |---|---|
 //! | `THALWEG_ROLL_ROUNDS` | number of restarts of each process, by default 1 |
-//! | `THALWEG_OLD_BINARY` | path of the older version to upgrade from: `scripts/build-release COMMIT` prints one |
+//! | `THALWEG_OLD_BINARY` | path of the last release: `tools/build-release COMMIT` prints one |
 
-mod delays;
+mod features;
 mod kafka;
 mod load;
 mod old_clients;
-mod queues;
+mod old_level;
 mod readers;
-mod schemas;
 mod times;
 mod tls;
-mod transactions;
 
-use crate::harness::{Cli, Cluster, Server, Setup, Store, eventually, from_workspace, program_under_test};
+use crate::harness::{Cli, Cluster, Server, Setup, Store, eventually, program_under_test, released_program};
 use crate::tiered;
 use load::Load;
 use readers::Readers;
@@ -148,8 +146,7 @@ fn a_rolling_restart_loses_and_duplicates_nothing() {
 #[test]
 #[ignore = "needs a released version in THALWEG_OLD_BINARY"]
 fn a_rolling_upgrade_loses_and_duplicates_nothing() {
-    let old = std::env::var_os("THALWEG_OLD_BINARY").expect("THALWEG_OLD_BINARY names a released version");
-    let old = from_workspace(Path::new(&old)).canonicalize().expect("THALWEG_OLD_BINARY is a file");
+    let old = released_program();
     let new = program_under_test();
     let mut cluster = start(Some(old.clone()));
     cluster.create_topic(TOPIC, PARTITIONS, &[]);
@@ -158,7 +155,7 @@ fn a_rolling_upgrade_loses_and_duplicates_nothing() {
     std::thread::sleep(CALM);
     load.begin("the upgrade");
     let before = level(&cluster);
-    schemas::import(&cluster, before, 10);
+    features::import_schema(&cluster, 10);
     for process in order(&cluster) {
         restart(&mut cluster, process, Some(&new));
         if before < NEWEST && matches!(process, Process::Broker(3)) {
@@ -170,7 +167,7 @@ fn a_rolling_upgrade_loses_and_duplicates_nothing() {
             }
         }
         if matches!(process, Process::Broker(3)) {
-            transactions::follow_the_level(&cluster, before, "with-old-coordinators");
+            features::use_transactions(&cluster, "with-old-coordinators");
         }
     }
     assert_eq!(level(&cluster), before, "the level is unchanged");
@@ -180,18 +177,12 @@ fn a_rolling_upgrade_loses_and_duplicates_nothing() {
         assert!(would.text().contains(&expected), "{}", would.text());
         assert_eq!(level(&cluster), before, "a dry run changes nothing");
     }
-    transactions::follow_the_level(&cluster, before, "at-the-old-level");
-    queues::follow_the_level(&cluster, before, TOPIC);
-    schemas::follow_the_level(&cluster, before);
-    schemas::import(&cluster, before, 20);
-    delays::follow_the_level(&cluster, before);
+    features::use_all(&cluster, "at-the-old-level");
+    features::import_schema(&cluster, 20);
     cluster.cli(&["cluster", "features", "upgrade"]).run().ok();
     assert_eq!(level(&cluster), NEWEST);
     load.begin("after it");
-    transactions::follow_the_level(&cluster, NEWEST, "at-the-new-level");
-    queues::follow_the_level(&cluster, NEWEST, TOPIC);
-    schemas::follow_the_level(&cluster, NEWEST);
-    delays::follow_the_level(&cluster, NEWEST);
+    features::use_all(&cluster, "at-the-new-level");
     old_clients::work(&cluster, &old);
 
     for process in [Process::Coordinator(1), Process::Broker(1)] {

@@ -1,4 +1,4 @@
-//! The schema registry. `scripts/schema-suites` runs the tests and clients of other projects against it.
+//! The schema registry. `tools/schema-suites` runs the tests and clients of other projects against it.
 
 mod commands;
 mod copies;

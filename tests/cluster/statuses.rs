@@ -5,13 +5,13 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::Any;
-use thalweg_core::partitioner::partition_for_key;
-use thalweg_core::{ErrorCode, TopicId};
 use thalweg_proto::ApiError;
 use thalweg_proto::error::{ITEM_ERRORS_HEADER, ITEM_ERRORS_IN_RESPONSE, MAYBE_WRITTEN_TRAILER};
 use thalweg_proto::v1::{
     self, produce_request::Payload, produce_stream_ack::Outcome, produce_stream_response::Event,
 };
+use thalweg_types::partitioner::partition_for_key;
+use thalweg_types::{ErrorCode, TopicId};
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Status};
 

@@ -109,6 +109,17 @@ impl Opened<'_> {
         self.cli(self.admin_token.as_deref(), args).run().ok().text()
     }
 
+    /// Waits until the cluster has no problem but that the source of the stored mirror is gone.
+    fn await_health(&self) {
+        let is_expected = |line: &str| line.contains("mirror old-site") && line.contains("cannot connect");
+        eventually("the cluster is healthy", || {
+            let health = self.cli(self.admin_token.as_deref(), &["cluster", "health"]).run();
+            let report = health.text();
+            println!("{}: {report}", self.name);
+            (health.code == 0 || (!report.is_empty() && report.lines().all(is_expected))).then_some(())
+        });
+    }
+
     /// Returns all records of a topic, sorted by partition and offset.
     fn records(&self, topic: &str, flags: &[&str]) -> Vec<Value> {
         let consume = ["consume", topic, "--from-beginning", "--until-end", "-o", "json"];
@@ -271,8 +282,7 @@ fn check(release: Release, name: &str, flags: &[&str]) {
         let endpoint =
             ready.strip_prefix("ready on ").unwrap_or_else(|| panic!("{ready}: {}", dev.stderr_text()));
         let opened = Opened { home, name, endpoint: endpoint.to_owned(), admin_token: admin_token.clone() };
-        let health = opened.admin(&["cluster", "health", "--timeout-ms", "30000"]);
-        assert!(health.contains("healthy"), "{name}: {health}");
+        opened.await_health();
         opened.check_topics_and_groups();
         if release.is_secured {
             opened.check_transactions();

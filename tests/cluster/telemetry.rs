@@ -4,7 +4,7 @@ use crate::harness::Dev;
 use std::collections::BTreeSet;
 use std::net::TcpListener;
 use std::time::Duration;
-use thalweg_runtime::telemetry::receiver::OtlpReceiver;
+use thalweg_otlp_receiver::OtlpReceiver;
 use tokio::task::block_in_place;
 
 const TIMEOUT: Duration = Duration::from_secs(60);

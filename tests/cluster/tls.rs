@@ -2,6 +2,7 @@
 
 use crate::harness::{Certificates, Cli, Cluster, Dev, Setup, eventually, free_ports};
 use base64::Engine;
+use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair};
 
 fn dev(certificates: &Certificates, more: &[(&'static str, &str)]) -> Dev {
     let files = ["THALWEG_TLS", "THALWEG_TLS_CA_FILE", "THALWEG_TLS_CERT_FILE", "THALWEG_TLS_KEY_FILE"];
@@ -125,6 +126,39 @@ fn unusable_files_are_refused_at_the_start() {
     }
     let incomplete = Cli::new(&["dev", "--tls", "permissive", "--tls-ca-file", &ca]).run();
     assert!(incomplete.stderr.contains("--tls-cert-file is missing"), "{}", incomplete.stderr);
+}
+
+#[test]
+fn servers_with_another_ca_must_list_their_names() {
+    let files = Certificates::new();
+    let mut params = CertificateParams::new(["*.example.com", "127.0.0.1"].map(str::to_owned)).unwrap();
+    params.extended_key_usages =
+        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    let key = KeyPair::generate().unwrap();
+    let certificate = params.self_signed(&key).unwrap().pem();
+    std::fs::write(files.path("ca.crt"), &certificate).unwrap();
+    std::fs::write(files.path("localhost.crt"), &certificate).unwrap();
+    std::fs::write(files.path("localhost.key"), key.serialize_pem()).unwrap();
+
+    let [ca, cert, key, data] =
+        ["ca.crt", "localhost.crt", "localhost.key", "data"].map(|name| files.path(name));
+    let refused = Cli::new(&["dev", "--listen", "127.0.0.1:0", "--tls", "required", "--data-dir", &data])
+        .args(["--tls-ca-file", &ca, "--tls-cert-file", &cert, "--tls-key-file", &key])
+        .run();
+    assert_eq!(refused.code, 2, "{}", refused.stderr);
+    assert!(refused.stderr.contains("all servers need --tls-server-names"), "{}", refused.stderr);
+
+    let listed = dev(&files, &[("THALWEG_TLS_SERVER_NAMES", "127.0.0.1")]);
+    listed.cli(&["topic", "create", "events", "--tls-ca-file", &ca]).run().ok();
+
+    let only_metrics = Dev::start_with_variables(vec![
+        ("THALWEG_METRICS_TLS", "required".to_owned()),
+        ("THALWEG_METRICS_LISTEN", "127.0.0.1:0".to_owned()),
+        ("THALWEG_TLS_CA_FILE", ca),
+        ("THALWEG_TLS_CERT_FILE", cert),
+        ("THALWEG_TLS_KEY_FILE", key),
+    ]);
+    only_metrics.cli(&["topic", "create", "events"]).run().ok();
 }
 
 #[test]

@@ -6,8 +6,8 @@ use crate::harness::{Api, Cli, Cluster, Setup, records, within};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use thalweg_otlp_receiver::{OtlpReceiver, ReceivedSpan};
 use thalweg_proto::v1::{self, produce_request::Payload};
-use thalweg_runtime::telemetry::receiver::{OtlpReceiver, ReceivedSpan};
 use tokio::runtime::Runtime;
 use tonic::Request;
 

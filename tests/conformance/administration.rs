@@ -1,4 +1,4 @@
-//! The commands that manage delayed records and queues.
+//! The commands that manage delayed records, queues and filters.
 
 use super::{Driver, Failure, delay_of};
 use base64::Engine;
@@ -33,7 +33,19 @@ impl Driver {
             }
             "pause" => admin.pause_queue(group).await.map(|()| json!({}))?,
             "resume" => admin.resume_queue(group).await.map(|()| json!({}))?,
-            "describe" => describe_queue(&admin.describe_queue(group).await?),
+            "describe" => describe_queue(&admin.describe_queue_with_tenants(group).await?),
+            "filter_queue" => {
+                let starts = admin.set_queue_filter(group, filter_of(command)).await?;
+                json!({"offsets": Vec::from_iter(starts.iter().map(|one| one.offset))})
+            }
+            "filter_group" => {
+                let starts = admin.set_group_filter(group, filter_of(command)).await?;
+                json!({"offsets": Vec::from_iter(starts.iter().map(|one| one.offset))})
+            }
+            "group_filter" => {
+                let filter = admin.describe_group(group).await?.filter;
+                json!({"filter": filter})
+            }
             _ => self.manage_dead_jobs(name, command["offset"].as_i64()).await?,
         })
     }
@@ -94,6 +106,10 @@ impl Driver {
     }
 }
 
+fn filter_of(command: &Value) -> &str {
+    command["filter"].as_str().unwrap_or_default()
+}
+
 fn settings_of(command: &Value) -> Vec<(String, String)> {
     let mut settings = Vec::new();
     for (name, text) in command["settings"].as_object().expect("settings") {
@@ -108,9 +124,12 @@ fn settings_of(command: &Value) -> Vec<(String, String)> {
 fn describe_queue(queue: &proto::DescribeQueueResponse) -> Value {
     let settings = Value::from_iter(queue.settings.iter().map(|one| (one.name.as_str(), one.value.as_str())));
     let only = &queue.partitions[0];
+    let tenant = |one: &proto::QueueTenant| json!([String::from_utf8_lossy(one.name()), one.waiting]);
     json!({
         "settings": settings, "is_paused": queue.is_paused, "backlog": queue.backlog,
         "accepted_total": only.accepted_total, "retried_total": only.retried_total,
         "dead_total": only.dead_total, "expired_total": only.expired_total,
+        "skipped_total": only.skipped_total, "priority": only.priority,
+        "is_lookahead_full": only.is_lookahead_full, "tenants": Vec::from_iter(queue.tenants.iter().map(tenant)),
     })
 }

@@ -5,7 +5,7 @@ mod administration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use opentelemetry_sdk::propagation::TraceContextPropagator;
+use opentelemetry_sdk::propagation::{BaggagePropagator, TraceContextPropagator};
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use serde_json::{Value, json};
 use std::path::Path;
@@ -13,8 +13,10 @@ use std::pin::{Pin, pin};
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use thalweg_client::testing::{DevServer, make_record};
+use thalweg_client::trace::opentelemetry::baggage::BaggageExt;
+use thalweg_client::trace::opentelemetry::propagation::TextMapCompositePropagator;
 use thalweg_client::trace::opentelemetry::trace::{FutureExt, TraceContextExt};
-use thalweg_client::trace::opentelemetry::{Context, global};
+use thalweg_client::trace::opentelemetry::{Context, KeyValue, global};
 use thalweg_client::{
     Client, ClientConfig, ClientError, CommitError, Consumer, ConsumerConfig, ConsumerError, ConsumerRecord,
     Delay, DeliveryError, ErrorCode, Header, Isolation, Job, JobError, NewTopic, Offset, OffsetReset,
@@ -63,11 +65,16 @@ async fn run(mut job: Value) -> Result<(), Failure> {
         job["addresses"] = server.address().into();
     }
     let traced = job["trace_id"].as_str().and_then(|id| trace::parse(&format!("00-{id}-{:016x}-01", 1), ""));
-    if traced.is_some() {
+    if traced.is_some() || job["baggage"] == true {
         global::set_tracer_provider(SdkTracerProvider::builder().build());
-        global::set_text_map_propagator(TraceContextPropagator::new());
+        global::set_text_map_propagator(TextMapCompositePropagator::new(vec![
+            Box::new(TraceContextPropagator::new()),
+            Box::new(BaggagePropagator::new()),
+        ]));
     }
     let context = traced.map(|span| Context::new().with_remote_span_context(span)).unwrap_or_default();
+    let tenant = job["tenant"].as_str().map(|tenant| KeyValue::new("tenant", tenant.to_owned()));
+    let context = context.with_baggage(Vec::from_iter(tenant));
     let mut config = ClientConfig::from(job["addresses"].as_str().expect("addresses"));
     config.connect_timeout = job["timeout_ms"].as_u64().map_or(config.connect_timeout, Duration::from_millis);
     config.tls = std::env::var_os("THALWEG_TLS_CA_FILE").map(|file| Tls::new(file).expect("a CA"));
@@ -84,6 +91,7 @@ async fn run(mut job: Value) -> Result<(), Failure> {
         "work" => driver.work().await,
         "queue_administration" => driver.queue_administration().await,
         "transactions" => driver.transactions().await,
+        "read" if driver.job["filter"].is_string() => driver.read_with_filter().await,
         "read" => driver.read().await,
         "topics" => driver.topics().await,
         "testing" => {
@@ -146,6 +154,7 @@ async fn handle_job(job: Job) -> Result<(), JobError> {
     let headers =
         record.headers.iter().map(|one| Header { key: one.key.as_bytes(), value: one.value.as_deref() });
     let mut fields = describe(position, (record.key.as_deref(), record.value.as_deref()), headers);
+    fields["tenant"] = Context::current().baggage().get("tenant").map(ToString::to_string).into();
     fields["delivery_count"] = job.delivery_count.into();
     fields["is_last_delivery"] = job.is_last_delivery.into();
     emit("began", fields.clone());
@@ -237,6 +246,7 @@ async fn send(
         }
         (Some(delay), ..) => {
             let delay = id.map_or(delay, |id| delay.id(id));
+            let delay = if write["replace"] == true { delay.replace() } else { delay };
             let stored = match transaction {
                 Some(transaction) => transaction.send_delayed(records[0], delay).await?,
                 None => producer.send_delayed(records[0], delay).await?,
@@ -520,6 +530,22 @@ impl Driver {
                     let record = record.expect("the record is intact");
                     let position = (partition, record.offset, record.timestamp);
                     emit("record", describe(position, (record.key, record.value), record.headers.iter()));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_with_filter(&self) -> Result<(), Failure> {
+        let (topic, filter, admin) = (self.text("topic"), self.text("filter"), self.client.admin());
+        for partition in self.client.metadata(topic).await?.partitions.iter().map(|one| one.partition) {
+            let end = admin.offset_with(topic, partition, Start::Latest, Isolation::default()).await?;
+            let mut reader = self.client.filtered_reader(topic, partition, Start::Earliest, filter).await?;
+            while reader.position() < end {
+                for record in reader.poll().await? {
+                    let position = (partition, Offset(record.offset), Timestamp(record.timestamp_ms()));
+                    let data = (record.key.as_deref(), record.value.as_deref());
+                    emit("record", describe(position, data, record.stored_headers()));
                 }
             }
         }

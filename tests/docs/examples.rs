@@ -1,4 +1,4 @@
-//! Checks that the guides quote the examples that `scripts/check-examples` runs.
+//! Checks that the guides quote the examples that `tools/check-examples` runs.
 
 use super::REPOSITORY;
 

@@ -2,6 +2,7 @@
 
 mod examples;
 mod kafka;
+mod layers;
 mod markdown;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +13,7 @@ use std::sync::LazyLock;
 /// Directories with downloaded or generated files, at any depth.
 const SKIPPED: &[&str] = &["target", "node_modules", "__pycache__", "gen", "dist", "thalweg-data"];
 /// Other paths that `.gitignore` lists, by their beginning.
-const SKIPPED_PATHS: &[&str] = &["bench-", "fuzz/corpus", "fuzz/artifacts", "examples/go/bin"];
+const SKIPPED_PATHS: &[&str] = &["bench-", "tests/fuzz/corpus", "tests/fuzz/artifacts", "examples/go/bin"];
 /// The only directories with a leading dot that belong to the repository.
 const HIDDEN: &[&str] = &[".ci", ".cargo", ".config", ".github"];
 /// A larger file is not read: it is data or a program.

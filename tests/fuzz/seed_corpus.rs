@@ -3,19 +3,14 @@
 
 use std::path::Path;
 use std::{fs, io};
-use thalweg_backup::{Extent, LastBatch, ObjectId, Point, PointId, SavedPartition, SavedTopic};
-use thalweg_core::batch::{BatchBuilder, Header, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::group::GroupId;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::queue::{QueueChange, QueueRecord};
-use thalweg_core::transaction::{
-    EndMarker, EpochChange, Outcome, ProducerIdentity, TransactionMetadata, TransactionRecord, TransactionState,
-    TransactionalId,
-};
-use thalweg_core::{
-    LeaderEpoch, MetadataVersion, Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName,
-};
+use thalweg_backup_format::{Extent, LastBatch, ObjectId, Point, PointId, SavedPartition, SavedTopic};
+use thalweg_types::batch::{BatchBuilder, Header, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::group::GroupId;
+use thalweg_types::{TopicIdPartition, LeaderEpoch, MetadataVersion, Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName};
+use thalweg_queue_rules::{QueueChange, QueueRecord};
+use thalweg_types::transaction::{EndMarker, Outcome, TransactionalId};
+use thalweg_transaction_rules::{EpochChange, ProducerIdentity, TransactionMetadata, TransactionRecord, TransactionState};
 
 fn main() -> io::Result<()> {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus");
@@ -47,9 +42,9 @@ fn main() -> io::Result<()> {
             write(&corpus.join("decompress"), &name, &packed)?;
         }
     }
-    let token = thalweg_core::access::token_text(&thalweg_core::access::TokenId::new(1), [2; 32]);
+    let token = thalweg_types::access::token_text(&thalweg_types::access::TokenId::new(1), [2; 32]);
     write(&corpus.join("authorization"), "token", format!("Bearer {token}").as_bytes())?;
-    write(&corpus.join("json_web_token"), "rs256", include_bytes!("../src/oidc/tests/rs256.txt"))?;
+    write(&corpus.join("json_web_token"), "rs256", include_bytes!("../../src/base/oidc/tests/rs256.txt"))?;
     write(&corpus.join("certificate_name"), "dns", include_bytes!("seeds/dns.der"))?;
     write(&corpus.join("certificate_name"), "spiffe", include_bytes!("seeds/spiffe.der"))?;
     for state in TransactionState::ALL {
@@ -81,7 +76,7 @@ fn main() -> io::Result<()> {
     write(&corpus.join("first_batches"), "summary", &[&[1; 16][..], &[0; 48]].concat())?;
     println!("wrote the seeds under {}", corpus.display());
     let mut point = Vec::new();
-    thalweg_core::msgpack::write(&mut point, &restore_point());
+    thalweg_types::msgpack::write(&mut point, &restore_point());
     write(&corpus.join("backup"), "point", &point)?;
     write(&corpus.join("backup"), "name", b"1700000000002-1700000000001-1700000000003-partial")?;
     Ok(())

@@ -8,7 +8,7 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** Java in the scenario of scripts/kafka_suites/scenario.py. Arguments: java or java-consumer, and bootstrap. */
+/** Java in the scenario of tools/kafka_suites/scenario.py. Arguments: java or java-consumer, and bootstrap. */
 public final class Scenario {
   private Scenario() {}
 

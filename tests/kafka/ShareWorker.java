@@ -6,7 +6,7 @@ import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
-/** The Java worker of scripts/kafka_suites/queues.py. Arguments: bootstrap, the group, and the topics. */
+/** The Java worker of tools/kafka_suites/queues.py. Arguments: bootstrap, the group, and the topics. */
 public final class ShareWorker {
   private ShareWorker() {}
 

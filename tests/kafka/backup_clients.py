@@ -1,4 +1,4 @@
-"""The applications of scripts/backup-drill. Each runs until it is killed.
+"""The applications of tools/backup-drill. Each runs until it is killed.
 
 backup_clients.py shop|grpc|kafka|worker BOOTSTRAP KAFKA_BOOTSTRAP LEDGER
 
@@ -21,7 +21,7 @@ import thalweg
 
 ROLE, BOOTSTRAP, KAFKA_BOOTSTRAP, LEDGER = sys.argv[1:]
 ORDERS_PER_SCHEMA = 20
-# scripts/backup-drill has these two values too.
+# tools/backup-drill has these two values too.
 STOCK_KEYS, DELETE_EVERY = 10, 7
 # The numbers of a restarted shop differ from all earlier ones.
 NUMBERS_PER_START = 1_000_000

@@ -1,4 +1,4 @@
-<!-- Kafka 3.9 for scripts/kafka-suites. Maven Central has no newer connectors, and they do not run in a newer worker. -->
+<!-- Kafka 3.9 for tools/kafka-suites. Maven Central has no newer connectors, and they do not run in a newer worker. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>thalweg</groupId>

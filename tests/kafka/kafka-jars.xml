@@ -1,4 +1,4 @@
-<!-- The programs of Apache Kafka that scripts/kafka-suites runs against Thalweg. -->
+<!-- The programs of Apache Kafka that tools/kafka-suites runs against Thalweg. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>thalweg</groupId>

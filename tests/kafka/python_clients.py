@@ -10,7 +10,6 @@ import time
 import aiokafka
 import confluent_kafka
 import confluent_kafka.admin
-
 import kafka
 
 BOOTSTRAP = sys.argv[1]

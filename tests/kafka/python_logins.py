@@ -10,9 +10,8 @@ import sys
 import time
 
 import confluent_kafka
-from kafka.net.sasl.oauth import AbstractTokenProvider
-
 import kafka
+from kafka.net.sasl.oauth import AbstractTokenProvider
 
 BOOTSTRAP, CERTS = sys.argv[1:]
 PASSWORD, TOKEN = os.environ["PASSWORD"], os.environ["TOKEN"]

@@ -1,4 +1,4 @@
-"""The workers for Python. scripts/kafka_suites/queues.py describes what each does.
+"""The workers for Python. tools/kafka_suites/queues.py describes what each does.
 
 python_workers.py confluent-kafka|grpc BOOTSTRAP GROUP TOPIC...
 """

@@ -20,7 +20,7 @@ function compiled(source) {
   }
 }
 
-for (let left = Number(process.argv[2]); left > 0; ) {
+for (let left = Number(process.argv[2]); left > 0;) {
   const source = pattern(3);
   const regex = compiled(source);
   const texts = Array.from({ length: 40 }, () => some(6, () => pick("aaaabbbé1- \n{<")));

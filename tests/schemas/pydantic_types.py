@@ -20,7 +20,7 @@ class Cat(BaseModel, extra="forbid"):
 
 class Dog(BaseModel):
     kind: Literal["dog", "wolf"]
-    pack: list["Dog"] = []
+    pack: list[Dog] = []
 
 
 class Point(NamedTuple):

@@ -8,7 +8,7 @@ use crate::{child, planted};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::{env, iter, thread};
-use thalweg_core::planted::Bug;
+use thalweg_types::planted::Bug;
 
 /// A planted bug must be found by one of the seeds from 1 to this one.
 const LAST_SEED: u64 = 24;

@@ -11,7 +11,7 @@ use crate::workload::{conditions::COUNTER, delays::LATER};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
-use thalweg_backup::{Point, PointKey, Series, Store, TierError};
+use thalweg_backup_format::{Point, PointKey, Series, Store, TierError};
 
 /// The least time between two copies of the store. Points expire during the run, so only copies have the early ones.
 const COPY_EVERY: Duration = Duration::from_secs(25);

@@ -68,12 +68,13 @@ fn one_run() {
         (None, Ok(_)) => plan.faults_for,
         (None, Err(_)) => Duration::from_secs(5),
     };
+    if let Ok(name) = env::var("THALWEG_SIM_PROFILE") {
+        let names =
+            "mixed, blackouts, volumes, coordinators, files, restores, replaced, catch-up or balancing";
+        plan = plan.with_profile(Profile::named(&name).expect(names));
+    }
     plan.brokers = number("THALWEG_SIM_BROKERS").map_or(plan.brokers, |brokers| brokers as usize);
     plan.controllers = number("THALWEG_SIM_CONTROLLERS").map_or(plan.controllers, |number| number as usize);
-    if let Ok(name) = env::var("THALWEG_SIM_PROFILE") {
-        plan.profile = Profile::named(&name)
-            .expect("mixed, blackouts, volumes, coordinators, files, restores, replaced or catch-up");
-    }
     plan.planted = env::var("THALWEG_SIM_PLANTED").ok();
     if let Some(name) = &plan.planted {
         plan.safeguards_disabled = planted::stored_plan(planted::bug_named(name)).safeguards_disabled;
@@ -183,6 +184,12 @@ fn damaged_files_show_no_anomaly() {
 #[ignore = "slow"]
 fn failing_coordinators_show_no_anomaly() {
     run_profile(Profile::Coordinators, 9);
+}
+
+#[test]
+#[ignore = "slow"]
+fn moving_replicas_show_no_anomaly() {
+    run_profile(Profile::Balancing, 8);
 }
 
 /// Runs two clusters with a seed that has this takeover.

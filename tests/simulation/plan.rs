@@ -25,10 +25,12 @@ pub enum Profile {
     Replaced,
     /// The only faults are that a follower of a compacted log is away for long, and restarts while it catches up.
     CatchUp,
+    /// All faults, while the balancer moves replicas: its waiting times are short, a broker joins, and others are drained.
+    Balancing,
 }
 
 impl Profile {
-    const ALL: [Profile; 8] = [
+    const ALL: [Profile; 9] = [
         Profile::Mixed,
         Profile::Blackouts,
         Profile::Volumes,
@@ -37,6 +39,7 @@ impl Profile {
         Profile::Restores,
         Profile::Replaced,
         Profile::CatchUp,
+        Profile::Balancing,
     ];
 
     /// Returns the profile with this name.
@@ -54,6 +57,7 @@ impl Profile {
             Profile::Restores => "restores",
             Profile::Replaced => "replaced",
             Profile::CatchUp => "catch-up",
+            Profile::Balancing => "balancing",
         }
     }
 }
@@ -161,6 +165,7 @@ impl Plan {
         let profile = match seed % 6 {
             1 if !kinds.is_empty() => Profile::Files,
             _ if matches!(seed % 24, 4 | 14 | 16) => Profile::Restores,
+            _ if matches!(seed % 24, 8 | 10 | 20) => Profile::Balancing,
             0 => Profile::Volumes,
             3 => Profile::Coordinators,
             5 => Profile::Blackouts,
@@ -175,19 +180,14 @@ impl Plan {
         let schemas = !matches!(seed % 13, 0 | 5 | 6 | 9 | 10);
         let delays = !matches!(seed % 17, 0 | 5 | 6 | 9 | 10 | 13);
         let backups = !matches!(seed % 19, 0 | 3 | 5 | 9 | 10 | 13 | 15 | 17);
-        Plan {
-            profile,
-            kinds,
-            groups,
-            transactions,
-            queues,
-            schemas,
-            delays,
-            kafka,
-            tier,
-            backups,
-            ..Plan::new(seed)
-        }
+        Plan { kinds, groups, transactions, queues, schemas, delays, kafka, tier, backups, ..Plan::new(seed) }
+            .with_profile(profile)
+    }
+
+    /// Returns this plan with another profile, and with the number of brokers that the profile needs.
+    pub fn with_profile(self, profile: Profile) -> Plan {
+        let brokers = if profile == Profile::Balancing { 5 } else { 3 };
+        Plan { profile, brokers, ..self }
     }
 
     /// Returns this plan with two clusters and a mirror, and with the workload for these. The seed selects the
@@ -198,6 +198,7 @@ impl Plan {
             seed if (seed + seed / 6).is_multiple_of(2) => Takeover::Planned,
             _ => Takeover::Forced,
         };
+        let profile = if self.profile == Profile::Balancing { Profile::Mixed } else { self.profile };
         Plan {
             mirror: Some(takeover),
             transactions: true,
@@ -207,7 +208,7 @@ impl Plan {
             schemas: false,
             delays: false,
             backups: false,
-            ..self
+            ..self.with_profile(profile)
         }
     }
 

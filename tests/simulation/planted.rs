@@ -4,7 +4,7 @@ use crate::checker::Kind;
 use crate::kinds::FaultKind;
 use crate::plan::{Plan, Profile, Takeover};
 use std::time::Duration;
-use thalweg_core::planted::Bug;
+use thalweg_types::planted::Bug;
 
 /// Simulated time with faults in a run with a bug.
 const BUG_SECONDS: Duration = Duration::from_secs(150);
@@ -19,8 +19,8 @@ pub fn plant(plan: &Plan) {
     let bug = plan.planted.as_deref().map(bug_named);
     #[cfg(feature = "planted-bugs")]
     {
-        thalweg_core::planted::plant(bug);
-        thalweg_core::planted::set_safeguards_disabled(plan.safeguards_disabled);
+        thalweg_types::planted::plant(bug);
+        thalweg_types::planted::set_safeguards_disabled(plan.safeguards_disabled);
     }
     #[cfg(not(feature = "planted-bugs"))]
     assert!(bug.is_none() && !plan.safeguards_disabled, "this plan needs `--features planted-bugs`");
@@ -89,19 +89,17 @@ fn stored_seed(bug: Bug) -> Plan {
     let with_safeguards = Plan::new;
     let without_safeguards = |seed| Plan { safeguards_disabled: true, ..with_safeguards(seed) };
     match bug {
-        Bug::FollowerServesUncommitted => without_safeguards(28),
-        Bug::MarkerBeforeDecision => without_safeguards(22),
         Bug::WriteWithoutJoining => without_safeguards(10),
         Bug::UnfencedOwner => without_safeguards(7),
         Bug::CommitBeforeDurable => without_safeguards(6),
-        Bug::LostMarkerStays => without_safeguards(5),
-        Bug::HighWatermarkAhead | Bug::InSyncWithoutEnd => without_safeguards(3),
+        Bug::FollowerServesUncommitted
+        | Bug::HighWatermarkAhead
+        | Bug::InSyncWithoutEnd
+        | Bug::MoveBeforeGivenBack => without_safeguards(3),
         Bug::AckBeforeSync
-        | Bug::RestoreTearsTransactions
         | Bug::NoDeduplication
         | Bug::TrustsAbortIndex
         | Bug::CommitOfAnybody
-        | Bug::MoveBeforeGivenBack
         | Bug::DeliveryWithNewEpoch => without_safeguards(2),
         Bug::TopicKnownByName => with_safeguards(2),
         Bug::MirrorLeavesGap | Bug::MirrorOffsetsAhead | Bug::FencedSourceTakesWrites => with_safeguards(1),

@@ -5,4 +5,6 @@
 //! `cargo test --tests -p thalweg-unit-build -p CRATE` has the program's features, and builds only the tests of
 //! CRATE.
 
+use thalweg as _;
+
 fn main() {}

@@ -12,10 +12,10 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
- * Measures Apache Kafka with the load of "many producers" in `thalweg bench transactions`: each producer commits
+ * Measures Apache Kafka with the load of "many producers" in `thalweg-load transactions`: each producer commits
  * transactions of one record of 1 KiB, one after the other, to one partition with three replicas.
  *
- * <pre>java -cp 'KAFKA/libs/*' scripts/benchmarks/KafkaTransactions.java BOOTSTRAP PRODUCERS SECONDS ROUNDS</pre>
+ * <pre>java -cp 'KAFKA/libs/*' tools/benchmarks/KafkaTransactions.java BOOTSTRAP PRODUCERS SECONDS ROUNDS</pre>
  *
  * The first rounds are slower, because the JVMs still compile their code.
  */

@@ -1,11 +1,12 @@
 """The settings and the output of all benchmarks."""
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TypeVar
+from typing import Any
 
-Size = TypeVar("Size")
+import servers
+
 # The rows of a table. The first row has the headings.
 Table = Iterator[list[str | float]]
 
@@ -26,6 +27,8 @@ class Settings:
     """The settings of a run."""
 
     binary: Path
+    # The program thalweg-load.
+    load_binary: Path
     quick: bool
     # The comparisons with other systems that the run has measured so far.
     comparisons: list[Comparison] = field(default_factory=list)
@@ -38,7 +41,11 @@ class Settings:
         self.comparisons.append(Comparison(heading, case, ours / theirs if is_rate else theirs / ours))
         return f"{ours / theirs:.2f}"
 
-    def size(self, full: Size, quick: Size) -> Size:
+    def load(self, cluster: servers.Cluster, arguments: str) -> Any:
+        """Runs a benchmark of thalweg-load against the cluster, and parses its output."""
+        return replace(cluster, binary=self.load_binary).json(arguments)
+
+    def size[Size](self, full: Size, quick: Size) -> Size:
         """Chooses between the size for a full run and the size for --quick."""
         return quick if self.quick else full
 

@@ -17,11 +17,12 @@ CASES = records.CASES | {
 
 def take_turn(settings: Settings, cluster: servers.Cluster, case: str) -> tuple[str, float]:
     """Measures a case once. Returns the unit and the figure."""
-    command = f"bench {CASES[case]}"
+    command = CASES[case]
     if case == "create topics":
-        [report] = cluster.json(f"{command} --topics {settings.size(1_000, 10)} --seconds 0.05")
+        [report] = settings.load(cluster, f"{command} --topics {settings.size(1_000, 10)} --seconds 0.05")
         return "topics/s", report["created_per_second"]
-    report = cluster.json(f"{command} --seconds {settings.size(0.3, 0.05)} --config file.delete.delay.ms=0")
+    flags = f"--seconds {settings.size(0.3, 0.05)} --config file.delete.delay.ms=0"
+    report = records.run(settings, cluster, f"{command} {flags}")
     if case.startswith("one at a time"):
         return "p50, us", report["p50_us"]
     return "commits/s" if case.startswith("commits") else "records/s", report["records_per_second"]
@@ -41,7 +42,7 @@ def compare(settings: Settings, case: str, rounds: int, *sides: servers.Cluster)
 
 
 def builds(settings: Settings, other: Path) -> Table:
-    """Each build is its own server and its own client."""
+    """Each build is its own server, and its own client for `thalweg bench`. Both get the same thalweg-load."""
     yield ["case", "unit", "other build", "this build", "ratio"]
     for case in CASES:
         with servers.dev(other) as first, servers.dev(settings.binary) as second:

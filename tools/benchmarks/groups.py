@@ -15,21 +15,21 @@ def measure(settings: Settings) -> Table:
             "callers that are not members, one group": "--groups 1",
             "callers that are not members, 64 groups": "--groups 64",
         }.items():
-            report = cluster.json(f"bench group commits --callers 64 --partitions 64 {flags} {duration}")
+            report = settings.load(cluster, f"group commits --callers 64 --partitions 64 {flags} {duration}")
             yield [f"64 {callers}, commits/s", report["commits_per_second"]]
 
         members = settings.size(1_000, 20)
-        report = cluster.json(f"bench group members --members {members} --partitions {members}")
+        report = settings.load(cluster, f"group members --members {members} --partitions {members}")
         yield [f"{members:,} members: stable after the last join, ms", report["stable_after_last_join_ms"]]
         yield ["one of them leaves: until others have its partitions, p50, ms", report["p50_us"] / 1e3]
 
         members, groups = settings.size((10_000, 100), (20, 2))
         flags = f"--members {members} --groups {groups} --pid {cluster.servers['coordinator-1'].child.pid}"
-        report = cluster.json(f"bench group heartbeats {flags} --seconds {2 * settings.seconds}")
+        report = settings.load(cluster, f"group heartbeats {flags} --seconds {2 * settings.seconds}")
         yield [f"{members:,} idle members in {groups} groups: coordinator, cores", report["coordinator_cores"]]
         yield ["the same: coordinator's memory, MB", report["coordinator_resident_mb"]]
 
         flags = f"--records {settings.size(1_000_000, 1_000)} --config write.caching=true"
         for reader, command in {"a Subscribe stream": "subscribe", "a consumer of the SDK": "consumer"}.items():
-            report = cluster.json(f"bench group {command} {flags}")
+            report = settings.load(cluster, f"group {command} {flags}")
             yield [f"{reader}, records of 1 KiB per second", report["records_per_second"]]

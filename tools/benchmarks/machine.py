@@ -25,7 +25,7 @@ def describe(_settings: Settings) -> Table:
 
 def limits(settings: Settings) -> Table:
     yield ["what", "figure"]
-    command = [str(settings.binary), "bench", "limits", "--scratch-dir", tempfile.gettempdir(), "--output", "json"]
+    command = [str(settings.load_binary), "limits", "--scratch-dir", tempfile.gettempdir(), "--output", "json"]
     report = json.loads(subprocess.check_output(command))
     yield ["write to the page cache, GB/s", report["page_cache_write_gb_per_second"]]
     yield ["loopback TCP, GB/s", report["loopback_tcp_gb_per_second"]]

@@ -102,5 +102,5 @@ def many_topics(settings: Settings) -> Table:
     [metrics] = servers.free_addresses(1)
     flags = f"--topics {settings.size(1_000, 5)} --steps 2 --data 0 --seconds 0.1 --keep --metrics {metrics}"
     with servers.dev(settings.binary, "--metrics-listen", metrics) as cluster:
-        for step in cluster.json(f"bench scale {flags}"):
+        for step in settings.load(cluster, f"scale {flags}"):
             yield [step[key] for key in ("topics", "created_per_second", "list_ms", "health_ms", "metrics_ms")]

@@ -86,7 +86,7 @@ def client(peer: Peer, queue: str, action: str, *numbers: int) -> list[str]:
     """Returns the command for `peer_client.py`."""
     path = f"{drivers.ROOT}/clients/python/src:{drivers.python_packages('peers', *LIBRARIES)}"
     # With -P, the modules beside the program do not hide those of the libraries.
-    python = [drivers.tool("python-newest"), "-P", "-Wignore::DeprecationWarning", str(HERE / "peer_client.py")]
+    python = [drivers.tool("python-grpc"), "-P", "-Wignore::DeprecationWarning", str(HERE / "peer_client.py")]
     return ["env", f"PYTHONPATH={path}", *python, peer.name, peer.address, queue, action, *map(str, numbers)]
 
 

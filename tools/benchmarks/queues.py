@@ -64,8 +64,8 @@ def against_groups(settings: Settings) -> Table:
     yield ["case", "compared with", "its figure", "Thalweg's queue", "ratio"]
     records = settings.size(400_000, 400)
     with servers.separate(settings.binary, coordinators=1) as cluster:
-        command = f"bench group queue --records {records} --config write.caching=true"
-        reports = [cluster.json(command) for _ in range(settings.size(3, 1))]
+        command = f"group queue --records {records} --config write.caching=true"
+        reports = [settings.load(cluster, command) for _ in range(settings.size(3, 1))]
     of = {name: median(report[name] for report in reports) for name in reports[0] if name != "case"}
     rate, p99 = of["records_per_second"], of["end_to_end_p99_us"] / 1e3
     for case, other, theirs, ours in [

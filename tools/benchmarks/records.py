@@ -4,17 +4,25 @@ import tomllib
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from pathlib import Path
+from typing import Any
 
 import servers
 
 from .common import Settings, Table
 
-CASES_FILE = Path(__file__).resolve().parents[2] / "src/cli/records/src/bench/suite/cases.toml"
+CASES_FILE = Path(__file__).resolve().parents[1] / "load/src/suite/cases.toml"
 STANDARD = tomllib.loads(CASES_FILE.read_text()).values()
 # The number of records that each case for readers needs.
 STORED = {case["name"]: case["stored_records"] for case in STANDARD if "stored_records" in case}
-# The arguments of `thalweg bench` for each case.
+# The arguments of `thalweg bench` or `thalweg-load` for each case.
 CASES = {case["name"]: case["arguments"] + (" --topic filled" if case["name"] in STORED else "") for case in STANDARD}
+
+
+def run(settings: Settings, cluster: servers.Cluster, arguments: str) -> Any:
+    """Runs a benchmark with the program that has it, and parses its output."""
+    if arguments.startswith(("produce", "fetch", "latency")):
+        return cluster.json(f"bench {arguments}")
+    return settings.load(cluster, arguments)
 
 
 def prepare(settings: Settings, cluster: servers.Cluster, case: str) -> None:
@@ -33,7 +41,7 @@ def measure(
     for number, case in enumerate([cases[0], *cases]):
         with start() as cluster:
             prepare(settings, cluster, case)
-            report = cluster.json(f"bench {CASES[case]} {flags} --seconds {settings.seconds}")
+            report = run(settings, cluster, f"{CASES[case]} {flags} --seconds {settings.seconds}")
         if number == 0:
             continue
         row = [case, report["records_per_second"], report["mb_per_second"]]
@@ -57,7 +65,7 @@ def beside_other_work(settings: Settings) -> Table:
     yield ["1,000 writes/s with fsync, beside", "p99 alone, us", "p99 beside, us", "ratio"]
     sizes = settings.size("--data 2GB --seconds 2", "--data 20MB --seconds 0.1")
     with servers.dev(settings.binary, "--cleaner-backoff", "1s") as cluster:
-        [report] = cluster.json(f"bench scale --topics 1 --steps 1 --keep {sizes}")
+        [report] = settings.load(cluster, f"scale --topics 1 --steps 1 --keep {sizes}")
     for work, key in {
         "compaction": "beside_compaction",
         "deletion of segments": "while_segments_are_deleted",

@@ -9,7 +9,7 @@ import servers
 
 from .common import Settings, Table
 
-# The heading of each row, the index of its case in the report of `thalweg bench transactions`, and its key there.
+# The heading of each row, the index of its case in the report of `thalweg-load transactions`, and its key there.
 ROWS = [
     ("produce 1 KiB, a commit every 100 ms, records/s", 0, "transactional_records_per_second"),
     ("the same without transactions", 0, "plain_records_per_second"),
@@ -30,7 +30,7 @@ def column(settings: Settings, replicas: int, *, cached: bool) -> list[float]:
             cluster.run("produce first --transactional-id first", "record\n")
             cluster.run("topic alter __transaction_state --config write.caching=true")
         flags = f"--replication-factor {replicas} --rounds 1 --seconds {settings.size(2, 0.1)}"
-        cases = cluster.json(f"bench transactions {flags}")["cases"]
+        cases = settings.load(cluster, f"transactions {flags}")["cases"]
     return [cases[index][key] for _, index, key in ROWS]
 
 

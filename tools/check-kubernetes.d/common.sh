@@ -78,12 +78,10 @@ deploy() { # IMAGE [HELM_FLAGS...]: installs or upgrades the release. Helm's out
     cp output notes
 }
 
-unpack_old_chart() { git -C "$chart/../.." archive d6024d5 helm deploy | tar --extract; } # into $work/helm/thalweg
-
 deploy_old() { # [HELM_FLAGS...]: installs OLD_IMAGE with a released chart, because the present chart needs the present image
     local chart=$chart
     if [ "$old_image" != "$image" ]; then
-        unpack_old_chart
+        git -C "$chart/../.." archive a20ef8d2 helm deploy | tar --extract
         chart=$work/helm/thalweg
     fi
     deploy "$old_image" "$@"

@@ -20,7 +20,7 @@ import yaml  # type: ignore[import-untyped]
 SERVERS = {"thalweg-broker", "thalweg-controller", "thalweg-coordinator", "thalweg-operator"}
 COMPONENT = "__meta_kubernetes_pod_label_app_kubernetes_io_component"
 PORT = "__meta_kubernetes_pod_container_port_name"
-# The metrics of features that this cluster does not use. scripts/check-monitoring checks them.
+# The metrics of features that this cluster does not use. tools/check-monitoring checks them.
 UNUSED = tuple(
     f"thalweg_{name}_" for name in ("queue", "delayed", "store", "backup", "mirror", "schema_validation", "kafka")
 )

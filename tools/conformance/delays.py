@@ -73,7 +73,7 @@ def delays(trial: Trial) -> None:
 
     expect(listed(), [("generated", generated, 0), ("chosen", "mine", 1), ("kept", kept, 2)], "the list")
     expect(ask(driver, "count")["records"], 3, "the count")
-    cancellation = ask(driver, "cancel", ids=["mine", generated, "unknown"])
+    cancellation = ask(driver, "cancel", ids=["mine", generated])
     expect((cancellation["cancelled"], cancellation["too_late"]), (2, 0), "cancelled and too late")
     expect(listed(), [("kept", kept, 2)], "the list after the cancellation")
 
@@ -96,15 +96,52 @@ def rescheduling(trial: Trial) -> None:
     def reminder(name: str) -> list[Json]:
         return [message(name, delay_ms=DAY_MS, delay_id=name)]
 
+    def failure(command: str, **fields: Any) -> str:
+        other = trial.start("commands")
+        other.send([{"command": command, **fields}])
+        return str(other.error()["code"])
+
     for _ in range(3):
         expect(ask(driver, "cancel", writes=reminder("paid"), ids=["paid"])["cancelled"], 1, "cancelled")
     moved = ask(driver, "reschedule", writes=reminder("cart"), id="cart", to={"deliver_at_ms": due})
     expect((moved["rescheduled"], moved["too_late"]), (1, 0), "rescheduled and too late")
     expect([(one["id"], one["due_ms"]) for one in ask(driver, "list")["records"]], [("cart", due)], "the list")
-    for name, count in (("paid", 0), ("cart", 1)):
-        expect(ask(driver, "reschedule", id=name, to={"delay_ms": 0})["rescheduled"], count, f"rescheduled of {name}")
+    expect(failure("reschedule", id="paid", to={"delay_ms": 0}), "RECORD_NOT_PENDING", "the error if nothing waits")
+    # The missing ids fill the first request, and the waiting record is in the second one. The Rust SDK makes only one.
+    missing_count = 999 if trial.library == "rust" else 1_000
+    ids = [*(f"unknown-{number}" for number in range(missing_count)), "other"]
+    expect(failure("cancel", writes=reminder("other"), ids=ids), "RECORD_NOT_PENDING", "the error for unknown ids")
+    expect(ask(driver, "reschedule", id="cart", to={"delay_ms": 0})["rescheduled"], 1, "rescheduled")
     wait_for("no record waits", lambda: ask(driver, "count")["records"] == 0)
     expect(trial.stored(), ["cart"], "stored records")
+    driver.finish()
+
+
+def replacing(trial: Trial) -> None:
+    """One write replaces a reminder, and a cancelled one can be set again. An old write is refused."""
+    trial.create_topic("--partitions 3")
+    driver = trial.start("commands")
+
+    def reminder(value: str, **fields: Any) -> Json:
+        return message(value, "parcel", delay_ms=DAY_MS, message_id="remind", **fields)
+
+    def waiting_after(*writes: Json) -> list[str]:
+        expect(outcomes(write(driver, *writes)), [-1] * len(writes), "results")
+        return [text(one) for one in ask(driver, "list")["records"]]
+
+    expect(waiting_after(reminder("A"), reminder("B", replace=True)), ["B"], "records after a replacement")
+    expect(ask(driver, "cancel", ids=["remind"])["cancelled"], 1, "cancelled")
+    for ended in (reminder("A"), reminder("B", replace=True)):
+        expect(outcomes(write(driver, ended)), ["refused"], "the result of an old write")
+    expect(ask(driver, "count")["records"], 0, "records after the old writes")
+    expect(waiting_after(reminder("C")), ["C"], "records after a new write")
+    without_key = message("no key", delay_ms=DAY_MS, delay_id="remind", replace=True)
+    without_id = message("no id", "parcel", delay_ms=DAY_MS, replace=True)
+    by_delay_id = message("D", "parcel", delay_ms=1, delay_id="remind", replace=True)
+    for one, outcome in (without_key, "refused"), (without_id, "refused"), (by_delay_id, -1):
+        expect(outcomes(write(driver, one)), [outcome], "the result")
+    wait_for("no record waits", lambda: ask(driver, "count")["records"] == 0)
+    expect(trial.stored(), ["D"], "stored records")
     driver.finish()
 
 

@@ -35,7 +35,7 @@ def wait_for(what: str, condition: Callable[[], object]) -> None:
 
 def tool(name: str) -> str:
     """Returns the path of a tool, and installs it if necessary."""
-    return subprocess.check_output([ROOT / "scripts/tool", name], text=True).strip()
+    return subprocess.check_output([ROOT / "tools/tool", name], text=True).strip()
 
 
 def installed(name: str, *command: str) -> Path:
@@ -50,7 +50,7 @@ def installed(name: str, *command: str) -> Path:
 
 def python_packages(name: str, *packages: str) -> Path:
     """Returns a folder for PYTHONPATH that has these packages."""
-    pip = [tool("python-newest"), "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--upgrade"]
+    pip = [tool("python-grpc"), "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--upgrade"]
     return installed(name, *pip, *packages, "--target")
 
 
@@ -69,8 +69,7 @@ def otel_sdk(library: str) -> dict[str, str]:
 def build(library: str) -> list[str]:
     """Builds a library and its driver. Returns the driver's command."""
     if library in ("python", "asyncio"):
-        # Together the two drivers cover the oldest and the newest dependencies.
-        python = tool("python-oldest" if library == "python" else "python-newest")
+        python = tool("python-grpc")
         folder = ROOT / "clients/python"
         return ["env", f"PYTHONPATH={folder}/src", python, f"{folder}/conformance/{library}_driver.py"]
     if library == "go":

@@ -1,9 +1,12 @@
 """Scenarios of consumer groups. A handler sleeps if a value begins with `sleep MILLISECONDS`, and fails at `fail`."""
 
 import signal
+import tempfile
 import time
 from collections import defaultdict
+from collections.abc import Callable
 from itertools import pairwise
+from pathlib import Path
 
 from .drivers import Driver, Failure, Json, text, wait_for
 from .trial import Trial, expect
@@ -50,6 +53,44 @@ def transactions(trial: Trial) -> None:
     worker.wait_until("all results count", lambda: len(trial.stored(suffix="-out")) >= len(expected))
     worker.stop()
     expect(sorted(trial.stored("%p:%s", "-out")), expected, "results")
+
+
+def failed_sends(trial: Trial) -> None:
+    """A transformation goes on after a retriable error of a send, whoever gets it. Each record counts once."""
+    trial.create_topic()
+    trial.create_topic(suffix="-out")
+    token = Path(trial.stack.enter_context(tempfile.TemporaryDirectory())) / "token"
+    token.write_text("token")
+    proxy = trial.proxy()
+    values: list[str] = []
+
+    def start(transactional_id: str, **more: object) -> Driver:
+        options: Json = {"to": f"{trial.name}-out", "transactional_id": transactional_id, "delivery_timeout_ms": 2_000}
+        worker = trial.start("transform", proxy.address, {"THALWEG_TOKEN_FILE": str(token)}, **options, **more)
+        worker.wait_until("it has its id", lambda: transactional_id in trial.cluster.run("transaction list"))
+        return worker
+
+    def fail_once(worker: Driver, value: str, repair: Callable[[], object]) -> None:
+        earlier = worker.log().count("a transaction has failed")
+        values.append(value)
+        trial.fill([value])
+        worker.wait_until("a transaction has failed", lambda: worker.log().count("a transaction has failed") > earlier)
+        repair()
+        worker.wait_until("the result counts", lambda: value in trial.stored(suffix="-out"))
+
+    # The first send looks its topic up, which fails while the token is being renewed.
+    for value in ("raised", "ignored"):
+        worker = start(f"{trial.name}-{value}", ignores_send_errors=value == "ignored")
+        token.write_text("")
+        fail_once(worker, value, lambda: token.write_text("token"))
+        # The broker writes this record, but only the commit learns that the answer is missing.
+        proxy.drop_answers_after(f"unanswered after {value}".encode())
+        fail_once(worker, f"unanswered after {value}", proxy.reset)
+        worker.stop()
+    expect(trial.stored(suffix="-out"), values, "results")
+
+    missing = trial.start("transform", group=f"{trial.name}-2", to=f"{trial.name}-missing", transactional_id=trial.name)
+    expect(missing.error()["code"], "HANDLER_FAILED", "the error if the topic does not exist")
 
 
 def frozen_transaction(trial: Trial) -> None:

@@ -55,18 +55,20 @@ def job_timeout(trial: Trial) -> None:
 
 
 def job_stuck(trial: Trial) -> None:
-    """A handler that ignores its timeout does not hold up the next job. Its own job does not run beside it."""
+    """A handler that ignores its timeout does not hold up the next job, and a free handler gets its job again."""
     create(trial, {LIMIT: 2, PAUSE: 0, TIMEOUT: "2s"})
     gate = Gate(trial)
-    trial.fill([gate.job(), "next"])
-    worker = trial.start("work")
+    # The Rust SDK cancels a handler unless it blocks its thread. It then counts towards the concurrency.
+    stuck, concurrency = (gate.job(word="block"), 3) if trial.library == "rust" else (gate.job(), 1)
+    trial.fill([stuck, "next"])
+    worker = trial.start("work", concurrency=concurrency)
     worker.wait("finished")
     wait_for_counts(trial, dead=1)
-    # These libraries have cancelled the handler.
-    if trial.library not in ("asyncio", "rust"):
-        gate.open()
-        wait_for_counts(trial)
-        expect(deliveries(worker.stop()), once([gate.job(), "next"]), "deliveries")
+    worker.wait("began", 3)
+    gate.open()
+    # The late acknowledgement counts, but asyncio has cancelled the handlers.
+    wait_for_counts(trial, dead=int(trial.library == "asyncio"))
+    expect(deliveries(worker.stop()), [(stuck, 1), (stuck, 2), ("next", 1)], "deliveries")
 
 
 def job_snooze(trial: Trial) -> None:
@@ -129,5 +131,5 @@ def dead_jobs(trial: Trial) -> None:
         expect([ask(admin, command, offset=offset)["records"] for _ in range(2)], [1, 0], f"two calls of {command}")
     redrives = [ask(admin, "redrive") for _ in range(2)]
     expect([(one["records"], one["refused"]) for one in redrives], [(1, 0), (0, 0)], "two redrives")
-    expect(trial.stored(), [*values, values[2]], "stored records")
+    expect(trial.stored(), values, "the records that other readers get")
     wait_for_counts(trial, waiting=2)

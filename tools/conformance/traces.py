@@ -1,6 +1,6 @@
 """Scenarios of the spans that the libraries make for OpenTelemetry."""
 
-from .drivers import Json, encode, message, otel_sdk
+from .drivers import Json, encode, message, otel_sdk, text
 from .groups import NEVER_MS
 from .queues import LIMIT, Gate, create
 from .trial import Trial, expect
@@ -64,3 +64,27 @@ def job_spans(trial: Trial) -> None:
     expect([span.get("parent") == SENDER for span in handled], [True, False, False, False], "the sender's children")
     expect(["error.type" in span["attributes"] for span in handled], [True, False, False, False], "the failures")
     expect({span["attributes"]["thalweg.delivery_count"] for span in handled}, {1}, "the counts of the deliveries")
+
+
+def baggage(trial: Trial) -> None:
+    """The configured propagators carry baggage to the handler: with and without spans, and also after a long wait."""
+    create(trial, {})
+    messages = [
+        message("new"),
+        message("old", timestamp_ms=10**12),
+        message("own trace", headers=[["traceparent", encode(TRACEPARENT)]]),
+        message("own baggage", headers=[["baggage", encode("tenant=own")]]),
+    ]
+    trial.produce(messages, baggage=True, tenant="small")
+    trial.cluster.run(f"produce {trial.name}", "none\n")
+    expected = {"new": "small", "old": "small", "own trace": "small", "own baggage": "own", "none": None}
+    with_spans: Json = {"spans": True, "variables": otel_sdk(trial.library)}
+    ways: list[tuple[str, Json]] = [("work", {})]
+    # The Rust SDK's consumer has no handlers, and its driver always makes spans.
+    if trial.library != "rust":
+        ways += [("work", with_spans), ("consume", {}), ("consume", with_spans)]
+    for number, (job, options) in enumerate(ways):
+        driver = trial.start(job, baggage=True, group=f"{trial.name}-{number}", **options)
+        tenants = {text(event): event.get("tenant") or None for event in driver.wait("finished", len(expected))}
+        driver.stop()
+        expect(tenants, expected, f"the baggage in the job {job} with {list(options)}")

@@ -1,8 +1,10 @@
 """Scenarios of producers, readers and topics."""
 
+import itertools
 import signal
 import time
 from contextlib import suppress
+from dataclasses import replace
 from threading import Thread
 
 import servers
@@ -265,3 +267,22 @@ def offline_partition(trial: Trial) -> None:
     # Each record fills a batch, and each batch goes to the next partition.
     driver = trial.produce(message("x" * 600_000) for _ in range(8))
     expect(driver.events("failed"), [], "failures")
+
+
+def unreplicated_end(trial: Trial) -> None:
+    """Reading to the end includes a record that only its leader has acknowledged."""
+    for number in itertools.count():
+        topic = f"{trial.name}-{number}"
+        trial.cluster.run(f"topic create {topic} --partitions 1 --replication-factor 3")
+        if trial.cluster.json(f"topic describe {topic}")["partitions"][0]["leader"] != 3:
+            break
+    first_broker = trial.stage.address.split(",")[0]
+    follower = trial.cluster.servers["broker-3"].child
+    trial.stack.callback(follower.send_signal, signal.SIGCONT)
+    trial.together(lambda: follower.send_signal(signal.SIGSTOP))
+    replace(trial.cluster, bootstrap=first_broker).run(f"produce {topic} --acks 1", "first\n")
+    reader = trial.start("read", first_broker, topic=topic, timeout_ms=NEVER_MS)
+    # A reader that does not wait has time to end.
+    time.sleep(3)
+    trial.together(lambda: follower.send_signal(signal.SIGCONT))
+    expect(reader.finish().values("record"), ["first"], "records")

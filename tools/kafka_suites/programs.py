@@ -20,7 +20,7 @@ LIMIT = 1200
 @cache
 def tool(name: str) -> str:
     """Returns the path of a tool, and installs it if it is missing."""
-    return subprocess.run([ROOT / "scripts/tool", name], stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
+    return subprocess.run([ROOT / "tools/tool", name], stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
 
 
 def jvm(jars: str) -> list[str]:

@@ -55,7 +55,7 @@ class Workers(ExitStack):
             "java": [*jvm("kafka-jars"), str(SOURCE / "ShareWorker.java")],
             "franz-go": [str(self._franz_go)],
             "confluent-kafka": [tool("kafka-python"), *python],
-            "grpc": ["env", f"PYTHONPATH={ROOT}/clients/python/src", tool("python-newest"), *python],
+            "grpc": ["env", f"PYTHONPATH={ROOT}/clients/python/src", tool("python-grpc"), *python],
         }
         bootstrap = cluster.bootstrap if name == "grpc" else cluster.kafka_bootstrap()
         return [*programs[name], bootstrap, GROUP, "jobs", name]

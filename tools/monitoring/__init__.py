@@ -1,4 +1,4 @@
-"""The parts of scripts/check-monitoring."""
+"""The parts of tools/check-monitoring."""
 
 import subprocess
 from functools import cache
@@ -10,4 +10,4 @@ ROOT = Path(__file__).resolve().parents[2]
 @cache
 def tool(name: str) -> str:
     """Returns the path of a program, and installs it if necessary."""
-    return subprocess.check_output([ROOT / "scripts/tool", name], text=True).strip()
+    return subprocess.check_output([ROOT / "tools/tool", name], text=True).strip()

@@ -132,13 +132,16 @@ def frozen_source(system: Deployment, stack: ExitStack) -> None:
     stack.callback(source.send_signal, signal.SIGCONT)
 
 
-def stalling_broker(system: Deployment, stack: ExitStack) -> None:
-    broker = system.cluster.servers["broker-3"].child
+def stalling_brokers(system: Deployment, stack: ExitStack) -> None:
+    """A single one would count as slow, and writes would no longer wait for it."""
+    brokers = [system.cluster.servers[name].child for name in ("broker-2", "broker-3")]
 
     def stall() -> None:
-        broker.send_signal(signal.SIGSTOP)
+        for broker in brokers:
+            broker.send_signal(signal.SIGSTOP)
         time.sleep(3)
-        broker.send_signal(signal.SIGCONT)
+        for broker in brokers:
+            broker.send_signal(signal.SIGCONT)
 
     stack.enter_context(repeating(stall))
     keep_writing(system, stack, "events")
@@ -154,6 +157,11 @@ def stopped_broker(system: Deployment, stack: ExitStack) -> None:
     system.create_topic("ledger", "min.insync.replicas=3")
     system.cluster.servers["broker-3"].stop()
     keep_writing(system, stack, "ledger")
+
+
+def impossible_drain(system: Deployment, _stack: ExitStack) -> None:
+    """The other two brokers already have a replica of each partition."""
+    system.cluster.run("broker drain 3 --no-wait")
 
 
 # The causes of a stage run together to save time. They have no alert in common.
@@ -183,13 +191,14 @@ STAGES = [
         Cause(unmounted_store, ["ThalwegObjectStoreProblem", "ThalwegBackupTooOld"]),
         Cause(frozen_source, ["ThalwegMirrorBehind mirror=old", "ThalwegMirrorProblem"], ["ThalwegMirrorOffsetsOld"]),
     ],
-    [Cause(stalling_broker, on_each_port("ThalwegSlowProduce"), ["ThalwegSlowFlush", "ThalwegBackupTooOld"])],
+    [Cause(stalling_brokers, on_each_port("ThalwegSlowProduce"), ["ThalwegSlowFlush", "ThalwegBackupTooOld"])],
     [Cause(large_schemas, ["ThalwegSchemaRegistryNearlyFull"])],
     [
         Cause(
             stopped_broker,
             [*on_each_port("ThalwegRequestsFail kind=write"), "ThalwegUnderMinIsrPartitions"],
             ["ThalwegUnderReplicatedPartitions", "ThalwegIsrFlapping", "ThalwegSlowProduce", "ThalwegBackupTooOld"],
-        )
+        ),
+        Cause(impossible_drain, ["ThalwegBalancerStalled"]),
     ],
 ]

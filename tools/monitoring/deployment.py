@@ -36,7 +36,7 @@ class Deployment:
     # Another cluster, which a mirror copies.
     source: servers.Cluster
 
-    def as_new_user(self, name: str) -> "Deployment":
+    def as_new_user(self, name: str) -> Deployment:
         """Returns the same cluster for a user without permissions."""
         token_file = self.token_file.with_name(name)
         token_file.write_text(self.cluster.run(f"token create {name}").strip())

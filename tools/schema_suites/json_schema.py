@@ -127,10 +127,10 @@ def printed_groups(*command: str | Path) -> Iterator[Group]:
 
 def generated_groups() -> Iterator[Group]:
     """Common types of pydantic and zod."""
-    python = environment("pydantic", sys.executable, ["pydantic==2.12.5"])
+    python = environment("pydantic", sys.executable, ["pydantic==2.14.4"])
     yield from printed_groups(python, SOURCES / "pydantic_types.py")
     folder = TOOLS / "zod"
-    install(folder, ["npm", "install", "--silent", "--ignore-scripts", "--prefix", folder, "zod@4.1.13"])
+    install(folder, ["npm", "install", "--silent", "--ignore-scripts", "--prefix", folder, "zod@4.7.4"])
     yield from printed_groups("env", f"NODE_PATH={folder}/node_modules", "node", SOURCES / "zod_types.cjs")
 
 

@@ -44,6 +44,7 @@ const FILES: &[&str] = &[
     "thalweg/internal/v1/transaction.proto",
     "thalweg/internal/v1/backup.proto",
     "thalweg/internal/v1/mirror.proto",
+    "thalweg/internal/v1/tasks.proto",
 ];
 
 /// The messages with secrets. `secrets.rs` prints them without their fields.

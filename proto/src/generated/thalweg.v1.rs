@@ -527,6 +527,7 @@ pub mod access_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -888,6 +889,7 @@ pub mod access_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with AccessServiceServer.
@@ -1417,7 +1419,8 @@ pub struct Record {
     #[prost(message, repeated, tag = "3")]
     pub headers: ::prost::alloc::vec::Vec<Header>,
     /// Milliseconds since the Unix epoch. Absent in a produce request: the time at which the broker received the
-    /// record.
+    /// record. A write is refused if the number can only count another unit: it is not 0, and is before March 1973 or
+    /// after the year 9999. An encoded batch can have such timestamps.
     #[prost(int64, optional, tag = "4")]
     pub timestamp_ms: ::core::option::Option<i64>,
     /// The record's offset in its partition. Set on records that are read, ignored on records that are produced.
@@ -1608,6 +1611,9 @@ pub enum ErrorCode {
     /// The change would break a guarantee, which the message names. Repeat the request with `force` to accept that.
     /// Status FAILED_PRECONDITION.
     ForceRequired = 73,
+    /// A delayed record cannot be cancelled or rescheduled, because it does not wait, or its delivery has begun.
+    /// Status FAILED_PRECONDITION.
+    RecordNotPending = 74,
 }
 impl ErrorCode {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1692,6 +1698,7 @@ impl ErrorCode {
             Self::OffsetConflict => "ERROR_CODE_OFFSET_CONFLICT",
             Self::DelayLimitReached => "ERROR_CODE_DELAY_LIMIT_REACHED",
             Self::ForceRequired => "ERROR_CODE_FORCE_REQUIRED",
+            Self::RecordNotPending => "ERROR_CODE_RECORD_NOT_PENDING",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1779,6 +1786,7 @@ impl ErrorCode {
             "ERROR_CODE_OFFSET_CONFLICT" => Some(Self::OffsetConflict),
             "ERROR_CODE_DELAY_LIMIT_REACHED" => Some(Self::DelayLimitReached),
             "ERROR_CODE_FORCE_REQUIRED" => Some(Self::ForceRequired),
+            "ERROR_CODE_RECORD_NOT_PENDING" => Some(Self::RecordNotPending),
             _ => None,
         }
     }
@@ -1983,6 +1991,7 @@ pub mod login_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -2111,6 +2120,7 @@ pub mod login_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with LoginServiceServer.
@@ -2327,16 +2337,15 @@ pub struct ProduceRequest {
     /// Stores the records now, and appends them to the partition when they are due: see DelayService. The answer has
     /// their ids and no offsets. It comes when they are durable, also with ACKS_LEADER. Not allowed with ACKS_NONE. Any
     /// broker accepts the request. A producer counts the sequences of its delayed records apart from those of its other
-    /// records in the partition. A broker below version 0.10 ignores the field: see ROUTING_ANY_RECENT_BROKER.
-    /// Errors: DELAY_LIMIT_REACHED, INCOMPATIBLE_FEATURE_LEVEL.
+    /// records in the partition.
+    /// Errors: DELAY_LIMIT_REACHED.
     #[prost(message, optional, tag = "12")]
     pub delay: ::core::option::Option<Delay>,
     /// Writes the records only if the partition has no record at this offset or after it, and does not end before it.
     /// Markers and records of aborted transactions do not count: the records then land after them. All records are
     /// written, or none, so they must fit one batch. Needs `partition` and ACKS_ALL. Not allowed with `delay`. With a
-    /// producer or a `write_id`, the retry of a write that succeeded is answered with success. A broker below version 0.10
-    /// ignores the field.
-    /// Errors: OFFSET_CONFLICT, INCOMPATIBLE_FEATURE_LEVEL.
+    /// producer or a `write_id`, the retry of a write that succeeded is answered with success.
+    /// Errors: OFFSET_CONFLICT.
     #[prost(int64, optional, tag = "13")]
     pub expected_offset: ::core::option::Option<i64>,
     /// Makes retries safe for plain records with `expected_offset` and without `producer`. Choose a text of at most 249
@@ -2367,13 +2376,18 @@ pub mod produce_request {
 }
 /// When records are due. Without `due`, each record has its own values in the headers `thalweg-delay` (milliseconds, or
 /// a number with a unit such as `10m`) or `thalweg-deliver-at` (milliseconds since the Unix epoch), and perhaps
-/// `thalweg-delay-id`. Their values are text. With `due`, these headers are dropped: they may be left from an earlier delay.
+/// `thalweg-delay-id` and `thalweg-delay-replace`. Their values are text. With `due`, these headers are dropped: they may
+/// be left from an earlier delay.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Delay {
     /// The id by which the records can be cancelled. At most 249 bytes. Several records of a topic may have the same id.
     /// Empty: each record gets an id of its own.
     #[prost(string, tag = "3")]
     pub id: ::prost::alloc::string::String,
+    /// Each record replaces the waiting records that have its key and its id, in one atomic step. It is also stored if
+    /// there is none, or if their delivery has begun. Needs a key and an id, no transaction, and feature level 20.
+    #[prost(bool, tag = "4")]
+    pub replace: bool,
     /// At most 366 days from now. Absent: each record has a header with its time.
     #[prost(oneof = "delay::Due", tags = "1, 2")]
     pub due: ::core::option::Option<delay::Due>,
@@ -2692,6 +2706,7 @@ pub mod producer_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -2851,6 +2866,7 @@ pub mod producer_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ProducerServiceServer.
@@ -3421,7 +3437,7 @@ pub struct DecodeRecordsResponse {
     /// At least one record, and more up to about 2 MiB.
     #[prost(message, repeated, tag = "1")]
     pub records: ::prost::alloc::vec::Vec<DecodedRecord>,
-    /// Whether times are ISO 8601 text. A broker before 0.11.0 ignores the request for that.
+    /// Whether times are ISO 8601 text.
     #[prost(bool, tag = "2")]
     pub iso_times: bool,
 }
@@ -3507,7 +3523,7 @@ pub struct EncodeValuesResponse {
     /// The number of the version that was used, or 0 likewise.
     #[prost(int32, tag = "3")]
     pub version: i32,
-    /// Whether `origins` was applied. A broker before 0.11.0 ignores it.
+    /// Whether `origins` was applied.
     #[prost(bool, tag = "4")]
     pub used_origins: bool,
 }
@@ -3745,13 +3761,14 @@ pub mod schema_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
     /// The schema registry. A schema has an id, which records name. A subject is a list of versions, and each version is
     /// a schema. The subjects of a topic are usually TOPIC-key and TOPIC-value.
     ///
-    /// All calls can fail with INCOMPATIBLE_FEATURE_LEVEL, COORDINATOR_NOT_AVAILABLE and THROTTLED. A change is durable
+    /// All calls can fail with COORDINATOR_NOT_AVAILABLE and THROTTLED. A change is durable
     /// when it is answered. A change that fails with REQUEST_TIMED_OUT may have happened.
     #[derive(Debug, Clone)]
     pub struct SchemaServiceClient<T> {
@@ -4052,6 +4069,7 @@ pub mod schema_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with SchemaServiceServer.
@@ -4179,7 +4197,7 @@ pub mod schema_service_server {
     /// The schema registry. A schema has an id, which records name. A subject is a list of versions, and each version is
     /// a schema. The subjects of a topic are usually TOPIC-key and TOPIC-value.
     ///
-    /// All calls can fail with INCOMPATIBLE_FEATURE_LEVEL, COORDINATOR_NOT_AVAILABLE and THROTTLED. A change is durable
+    /// All calls can fail with COORDINATOR_NOT_AVAILABLE and THROTTLED. A change is durable
     /// when it is answered. A change that fails with REQUEST_TIMED_OUT may have happened.
     #[derive(Debug)]
     pub struct SchemaServiceServer<T> {
@@ -4423,6 +4441,16 @@ pub struct FetchRequest {
     /// With ROUTING_LEADER_ONLY: the caller's rack or zone, for the broker's count of bytes that cross racks.
     #[prost(string, tag = "8")]
     pub rack: ::prost::alloc::string::String,
+    /// Whether to return the copies of dead jobs that a redrive has written. Each is meant only for the queue in its header
+    /// thalweg-redrive-group, so other reads leave them out.
+    #[prost(bool, tag = "9")]
+    pub with_redriven_jobs: bool,
+    /// Skips the records that do not match. Keys and values that name a schema are tested as JSON, and a record on which
+    /// the filter cannot decide is returned. The skipped bytes count against the caller's quota. The call does not wait
+    /// for a match: a partition can have a higher `next_offset` and no records. Needs plain records. At most 1,024 bytes.
+    /// Empty: all records match.
+    #[prost(string, tag = "10")]
+    pub filter: ::prost::alloc::string::String,
 }
 /// The position to read in one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4463,6 +4491,9 @@ pub struct FetchResponse {
     /// The data of each partition.
     #[prost(message, repeated, tag = "1")]
     pub partitions: ::prost::alloc::vec::Vec<PartitionData>,
+    /// Whether the request's filter was applied. A broker that is too old for that returns all records.
+    #[prost(bool, tag = "2")]
+    pub is_filtered: bool,
 }
 /// The data of one partition.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4582,7 +4613,7 @@ pub struct FetchStreamStart {
     #[prost(bool, tag = "5")]
     pub report_failures: bool,
     /// Messages have no records. Their next_offset is the end of what the caller may read. Use this to learn
-    /// which partitions are worth a Fetch. Each message costs one byte of credit. Older brokers send records.
+    /// which partitions are worth a Fetch. Each message costs one byte of credit.
     #[prost(bool, tag = "6")]
     pub offsets_only: bool,
 }
@@ -4668,7 +4699,7 @@ pub struct TailRequest {
     /// The partitions; empty: all partitions.
     #[prost(int32, repeated, tag = "2")]
     pub partitions: ::prost::alloc::vec::Vec<i32>,
-    /// The start position. Default: at the end.
+    /// The start position. Default: at the beginning with `until_end`, otherwise at the end.
     #[prost(enumeration = "TailStart", tag = "3")]
     pub start: i32,
     /// The start offset. Only with TAIL_START_OFFSET.
@@ -4680,8 +4711,9 @@ pub struct TailRequest {
     /// The stream ends after this many records; 0: no limit.
     #[prost(uint64, tag = "6")]
     pub max_records: u64,
-    /// Whether the stream ends at the high watermark that the partitions had when the call began. With
-    /// read_committed, the stream waits for the end of transactions that were open then.
+    /// Whether the stream ends after the records that were acknowledged when the call began. With read_committed,
+    /// the stream waits for the end of transactions that were open then. The call fails with OFFSET_NOT_AVAILABLE if
+    /// records that were written with ACKS_LEADER are not replicated within 10 s.
     #[prost(bool, tag = "7")]
     pub until_end: bool,
     /// Which records are returned. Default: read_uncommitted.
@@ -4695,6 +4727,17 @@ pub struct TailRequest {
     /// its offsets belong to one topic.
     #[prost(bool, tag = "10")]
     pub report_position: bool,
+    /// Skips the records that do not match, with the strict syntax of a group's filter. A record that it cannot decide
+    /// is sent. The skipped bytes count against the caller's quota. At most 1,024 bytes. Empty: all records match.
+    #[prost(string, tag = "11")]
+    pub filter: ::prost::alloc::string::String,
+    /// The filter sees the JSON of keys and values that name a schema. The records are sent as they are stored.
+    /// A filter that names a field decodes them without this.
+    #[prost(bool, tag = "12")]
+    pub decode: bool,
+    /// With `decode`: the filter sees dates, times and timestamps as ISO 8601 text.
+    #[prost(bool, tag = "13")]
+    pub iso_times: bool,
 }
 /// Where a reader is in a topic.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4712,7 +4755,7 @@ pub struct TailResponse {
     /// The partition.
     #[prost(int32, tag = "1")]
     pub partition: i32,
-    /// The records. Empty only with `position`, or if `skipped` names records that the object store has lost.
+    /// The records. Empty only with `position` or a filter, or if `skipped` names records that the object store has lost.
     #[prost(message, repeated, tag = "2")]
     pub records: ::prost::alloc::vec::Vec<Record>,
     /// The offset that the next committed record will get.
@@ -4724,6 +4767,9 @@ pub struct TailResponse {
     /// With `report_position`, in the first message: where the stream starts.
     #[prost(message, optional, tag = "5")]
     pub position: ::core::option::Option<TailPosition>,
+    /// With a filter: the offset at which the partition continues, behind the records that the filter has skipped.
+    #[prost(int64, optional, tag = "6")]
+    pub next_offset: ::core::option::Option<i64>,
 }
 /// The partitions whose offsets are requested.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4803,6 +4849,14 @@ pub struct ListOffsetsResult {
     /// Absent: not known.
     #[prost(int64, optional, tag = "9")]
     pub total_bytes: ::core::option::Option<i64>,
+    /// The offset after the last acknowledged record. It is above the high watermark while records that were written
+    /// with ACKS_LEADER are being replicated. To read all acknowledged records, wait until the high watermark has
+    /// reached it. Absent: not known.
+    #[prost(int64, optional, tag = "10")]
+    pub acknowledged_end_offset: ::core::option::Option<i64>,
+    /// Whether the partition may still remember the message ids of records before `log_start_offset`.
+    #[prost(bool, tag = "11")]
+    pub has_deleted_message_ids: bool,
 }
 /// One step of a search.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4838,7 +4892,8 @@ pub struct SearchRequest {
     /// The search stops after about this time, in milliseconds. Default 1,000; at most 10,000.
     #[prost(uint32, optional, tag = "10")]
     pub max_time_ms: ::core::option::Option<u32>,
-    /// Decode keys and values that name a schema. The filter then sees their JSON.
+    /// Decode keys and values that name a schema. The filter then sees their JSON. A filter that names a field
+    /// decodes them without this.
     #[prost(bool, tag = "11")]
     pub decode: bool,
     /// With `decode`: dates, times and timestamps are ISO 8601 text, also for the filter.
@@ -4957,7 +5012,7 @@ impl RecordFormat {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum TailStart {
-    /// Not set: the same as TAIL_START_LATEST.
+    /// Not set: TAIL_START_EARLIEST with `until_end`, otherwise TAIL_START_LATEST.
     Unspecified = 0,
     /// At the end: only records that are written after the call.
     Latest = 1,
@@ -5094,6 +5149,7 @@ pub mod consumer_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -5289,6 +5345,7 @@ pub mod consumer_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ConsumerServiceServer.
@@ -5727,6 +5784,9 @@ pub struct DeletedTopic {
     /// The latest end of the grace period, in milliseconds since 1970.
     #[prost(int64, tag = "6")]
     pub purge_at_ms: i64,
+    /// The draining brokers that must stay, because no other running broker has a complete copy of a partition.
+    #[prost(int32, repeated, tag = "7")]
+    pub needed_broker_ids: ::prost::alloc::vec::Vec<i32>,
 }
 /// A topic to undelete.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6104,6 +6164,19 @@ pub struct ReassignPartitionsRequest {
     /// Only check the request; change nothing.
     #[prost(bool, tag = "2")]
     pub validate_only: bool,
+    /// Instead of reassignments: add replicas to partitions that have too few. The cluster chooses the brokers.
+    #[prost(message, optional, tag = "3")]
+    pub add_replicas: ::core::option::Option<AddReplicas>,
+}
+/// The partitions that get more replicas.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddReplicas {
+    /// The topics; empty: all topics.
+    #[prost(string, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The number of replicas that each partition must have at least.
+    #[prost(uint32, tag = "2")]
+    pub min_replicas: u32,
 }
 /// The new replicas of one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6128,6 +6201,9 @@ pub struct ReassignPartitionsResponse {
     /// The version of the metadata that holds the change.
     #[prost(uint64, tag = "2")]
     pub metadata_version: u64,
+    /// With add_replicas: the number of partitions that get more replicas. results is empty.
+    #[prost(uint32, tag = "3")]
+    pub extended_partitions: u32,
 }
 /// The result for one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6221,6 +6297,148 @@ pub struct DrainBrokerResponse {
     /// replicas can leave. The drain continues when the cause is gone.
     #[prost(string, repeated, tag = "3")]
     pub obstacles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Selects the optional parts of the balancer's description. Each one takes time in a large cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeBalancerRequest {
+    /// Whether to return `planned_moves`. Nothing is changed.
+    #[prost(bool, tag = "1")]
+    pub dry_run: bool,
+    /// Whether to return each broker's `drain_obstacle`.
+    #[prost(bool, tag = "2")]
+    pub check_drains: bool,
+}
+/// The balancer, as the leading controller sees it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeBalancerResponse {
+    /// The state.
+    #[prost(enumeration = "BalancerState", tag = "1")]
+    pub state: i32,
+    /// The rate that AlterBalancer has set, in bytes per second; 0: no limit. Absent: each broker uses its own setting.
+    #[prost(uint64, optional, tag = "2")]
+    pub throttle_bytes_per_second: ::core::option::Option<u64>,
+    /// The moves in progress, ordered by topic and partition. At most 1,000.
+    #[prost(message, repeated, tag = "3")]
+    pub moves: ::prost::alloc::vec::Vec<BalancerMove>,
+    /// With `dry_run`: an estimate of all moves that the balancer would make if it were not paused and did not wait for an
+    /// imbalance to last. At most 1,000.
+    #[prost(message, repeated, tag = "4")]
+    pub planned_moves: ::prost::alloc::vec::Vec<BalancerMove>,
+    /// The latest 100 moves that have ended under this leading controller, newest first.
+    #[prost(message, repeated, tag = "5")]
+    pub recent_moves: ::prost::alloc::vec::Vec<BalancerMove>,
+    /// The reasons why necessary moves cannot start or end.
+    #[prost(message, repeated, tag = "6")]
+    pub obstacles: ::prost::alloc::vec::Vec<BalancerObstacle>,
+    /// The registered brokers, by id.
+    #[prost(message, repeated, tag = "7")]
+    pub brokers: ::prost::alloc::vec::Vec<BrokerLoad>,
+}
+/// A change of one partition's replicas, or of its preferred leader.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BalancerMove {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The replicas before the move, with the preferred leader first.
+    #[prost(int32, repeated, tag = "3")]
+    pub from_replicas: ::prost::alloc::vec::Vec<i32>,
+    /// The replicas after the move, with the preferred leader first.
+    #[prost(int32, repeated, tag = "4")]
+    pub to_replicas: ::prost::alloc::vec::Vec<i32>,
+    /// The goal of the move.
+    #[prost(enumeration = "MoveReason", tag = "5")]
+    pub reason: i32,
+    /// The reason as a phrase, such as "broker 3 is being drained".
+    #[prost(string, tag = "6")]
+    pub message: ::prost::alloc::string::String,
+    /// The partition's size on one disk, in bytes; 0 if it is not known.
+    #[prost(uint64, tag = "7")]
+    pub size_bytes: u64,
+    /// For a move in progress: the bytes that the slowest new replica has.
+    #[prost(uint64, tag = "8")]
+    pub copied_bytes: u64,
+    /// For a move in progress: why it cannot complete at the moment; empty if nothing blocks it.
+    #[prost(string, tag = "9")]
+    pub obstacle: ::prost::alloc::string::String,
+}
+/// A reason why necessary moves cannot start or end.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BalancerObstacle {
+    /// The kind of obstacle.
+    #[prost(enumeration = "ObstacleKind", tag = "1")]
+    pub kind: i32,
+    /// The broker whose replicas cannot move; absent if the obstacle concerns the whole cluster.
+    #[prost(int32, optional, tag = "2")]
+    pub broker_id: ::core::option::Option<i32>,
+    /// One sentence with the cause and the remedy. It names no topic.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    /// The number of replicas that cannot move; 0 if it is not known.
+    #[prost(uint32, tag = "4")]
+    pub replica_count: u32,
+}
+/// The disk use and the traffic of one broker.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokerLoad {
+    /// The broker's id.
+    #[prost(int32, tag = "1")]
+    pub broker_id: i32,
+    /// Whether the broker has reported its load recently. If not, the sizes and rates are 0.
+    #[prost(bool, tag = "2")]
+    pub has_report: bool,
+    /// The size of its directories' file systems, in bytes; 0 if it is not known.
+    #[prost(uint64, tag = "3")]
+    pub capacity_bytes: u64,
+    /// Their free space in bytes, without the margin that a broker needs to run and to keep deleted topics.
+    #[prost(uint64, tag = "4")]
+    pub free_bytes: u64,
+    /// The size of its replicas on its disks, in bytes.
+    #[prost(uint64, tag = "5")]
+    pub log_bytes: u64,
+    /// Bytes per second that producers write to the partitions that it leads.
+    #[prost(uint64, tag = "6")]
+    pub bytes_in_per_second: u64,
+    /// Bytes per second that clients read from its replicas.
+    #[prost(uint64, tag = "7")]
+    pub bytes_out_per_second: u64,
+    /// With `check_drains`: why its replicas would not fit on the other brokers, in one sentence; empty if they fit.
+    #[prost(string, tag = "8")]
+    pub drain_obstacle: ::prost::alloc::string::String,
+    /// Whether the broker is alive but so slow that it loses its leaderships.
+    #[prost(bool, tag = "9")]
+    pub slow: bool,
+}
+/// Changes of the balancer's settings. Fields that are not set change nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterBalancerRequest {
+    /// true: the balancer starts no move, not even for a drain or a repair. Moves in progress and manual reassignments
+    /// continue. false: resume.
+    #[prost(bool, optional, tag = "1")]
+    pub paused: ::core::option::Option<bool>,
+    /// The rate at which each broker copies the backlog of its replicas, on top of the live writes, in bytes per second.
+    /// 0: no limit. Otherwise at least 1,024.
+    #[prost(uint64, optional, tag = "2")]
+    pub throttle_bytes_per_second: ::core::option::Option<u64>,
+    /// true: each broker uses its own setting for the rate again.
+    #[prost(bool, tag = "3")]
+    pub reset_throttle: bool,
+}
+/// The settings after the change.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterBalancerResponse {
+    /// Whether the balancer is paused.
+    #[prost(bool, tag = "1")]
+    pub paused: bool,
+    /// As in DescribeBalancerResponse.
+    #[prost(uint64, optional, tag = "2")]
+    pub throttle_bytes_per_second: ::core::option::Option<u64>,
+    /// The version of the metadata that holds the change.
+    #[prost(uint64, tag = "3")]
+    pub metadata_version: u64,
 }
 /// The broker to remove from the metadata.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6739,6 +6957,157 @@ pub struct ClaimStoreResponse {
     #[prost(uint32, tag = "1")]
     pub other_users: u32,
 }
+/// States of the balancer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum BalancerState {
+    /// A state that this version does not know.
+    Unspecified = 0,
+    /// No move is in progress or due.
+    Idle = 1,
+    /// Moves are in progress.
+    Moving = 2,
+    /// An obstacle blocks a necessary move. Other moves may be in progress.
+    Stalled = 3,
+    /// A user has paused the balancer.
+    Paused = 4,
+}
+impl BalancerState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "BALANCER_STATE_UNSPECIFIED",
+            Self::Idle => "BALANCER_STATE_IDLE",
+            Self::Moving => "BALANCER_STATE_MOVING",
+            Self::Stalled => "BALANCER_STATE_STALLED",
+            Self::Paused => "BALANCER_STATE_PAUSED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "BALANCER_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "BALANCER_STATE_IDLE" => Some(Self::Idle),
+            "BALANCER_STATE_MOVING" => Some(Self::Moving),
+            "BALANCER_STATE_STALLED" => Some(Self::Stalled),
+            "BALANCER_STATE_PAUSED" => Some(Self::Paused),
+            _ => None,
+        }
+    }
+}
+/// Goals of moves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum MoveReason {
+    /// Not known, for example because the move started under another leading controller.
+    Unspecified = 0,
+    /// A user has asked for the move.
+    Manual = 1,
+    /// A broker is being drained.
+    Drain = 2,
+    /// A broker has been down for too long, or the partition needs more replicas.
+    Repair = 3,
+    /// A disk is too full, or a broker holds more bytes than its share.
+    Disk = 4,
+    /// The partition can be spread over more racks.
+    Racks = 5,
+    /// A broker has more traffic than its share.
+    Traffic = 6,
+    /// A broker has more replicas or leaders than its share.
+    Counts = 7,
+    /// An earlier move has stalled, and gets another destination or is cancelled.
+    Redirect = 8,
+}
+impl MoveReason {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "MOVE_REASON_UNSPECIFIED",
+            Self::Manual => "MOVE_REASON_MANUAL",
+            Self::Drain => "MOVE_REASON_DRAIN",
+            Self::Repair => "MOVE_REASON_REPAIR",
+            Self::Disk => "MOVE_REASON_DISK",
+            Self::Racks => "MOVE_REASON_RACKS",
+            Self::Traffic => "MOVE_REASON_TRAFFIC",
+            Self::Counts => "MOVE_REASON_COUNTS",
+            Self::Redirect => "MOVE_REASON_REDIRECT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "MOVE_REASON_UNSPECIFIED" => Some(Self::Unspecified),
+            "MOVE_REASON_MANUAL" => Some(Self::Manual),
+            "MOVE_REASON_DRAIN" => Some(Self::Drain),
+            "MOVE_REASON_REPAIR" => Some(Self::Repair),
+            "MOVE_REASON_DISK" => Some(Self::Disk),
+            "MOVE_REASON_RACKS" => Some(Self::Racks),
+            "MOVE_REASON_TRAFFIC" => Some(Self::Traffic),
+            "MOVE_REASON_COUNTS" => Some(Self::Counts),
+            "MOVE_REASON_REDIRECT" => Some(Self::Redirect),
+            _ => None,
+        }
+    }
+}
+/// Kinds of obstacles.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ObstacleKind {
+    /// A kind that this version does not know.
+    Unspecified = 0,
+    /// No other broker has enough free disk space.
+    NoRoom = 1,
+    /// Each other broker is down, is being drained, or already has the partition.
+    NoBroker = 2,
+    /// Partitions have no leader to copy from.
+    Offline = 3,
+    /// So many brokers are down that their replicas are not rebuilt.
+    RepairPaused = 4,
+    /// Moves make no progress.
+    StalledMove = 5,
+    /// A drain or a repair waits because a user has paused the balancer.
+    Paused = 6,
+    /// Another replica of the partitions is on a broker that is down, so too few would stay in sync.
+    ReplicaDown = 7,
+}
+impl ObstacleKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "OBSTACLE_KIND_UNSPECIFIED",
+            Self::NoRoom => "OBSTACLE_KIND_NO_ROOM",
+            Self::NoBroker => "OBSTACLE_KIND_NO_BROKER",
+            Self::Offline => "OBSTACLE_KIND_OFFLINE",
+            Self::RepairPaused => "OBSTACLE_KIND_REPAIR_PAUSED",
+            Self::StalledMove => "OBSTACLE_KIND_STALLED_MOVE",
+            Self::Paused => "OBSTACLE_KIND_PAUSED",
+            Self::ReplicaDown => "OBSTACLE_KIND_REPLICA_DOWN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "OBSTACLE_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "OBSTACLE_KIND_NO_ROOM" => Some(Self::NoRoom),
+            "OBSTACLE_KIND_NO_BROKER" => Some(Self::NoBroker),
+            "OBSTACLE_KIND_OFFLINE" => Some(Self::Offline),
+            "OBSTACLE_KIND_REPAIR_PAUSED" => Some(Self::RepairPaused),
+            "OBSTACLE_KIND_STALLED_MOVE" => Some(Self::StalledMove),
+            "OBSTACLE_KIND_PAUSED" => Some(Self::Paused),
+            "OBSTACLE_KIND_REPLICA_DOWN" => Some(Self::ReplicaDown),
+            _ => None,
+        }
+    }
+}
 /// The kind of a process of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -6825,6 +7194,7 @@ pub mod admin_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -7101,7 +7471,7 @@ pub mod admin_service_client {
         }
         /// Moves partitions to other replicas. Answers when the change is recorded in the metadata.
         /// ListReassignments shows the progress.
-        /// Errors: NOT_FOUND, INVALID_ARGUMENT with the name of the field.
+        /// Errors: NOT_FOUND, INVALID_ARGUMENT with the name of the field, FAILED_PRECONDITION if a disk would fill.
         pub async fn reassign_partitions(
             &mut self,
             request: impl tonic::IntoRequest<super::ReassignPartitionsRequest>,
@@ -7145,6 +7515,38 @@ pub mod admin_service_client {
             let path = "/thalweg.v1.AdminService/DrainBroker";
             let method = GrpcMethod::new("thalweg.v1.AdminService", "DrainBroker");
             let codec = crate::unary::Codec::decoding::<super::DrainBrokerResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+        /// Describes the balancer: its state, its moves with their reasons, and each broker's disk use and traffic.
+        /// Errors: UNAVAILABLE.
+        pub async fn describe_balancer(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeBalancerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeBalancerResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/DescribeBalancer";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "DescribeBalancer");
+            let codec = crate::unary::Codec::decoding::<super::DescribeBalancerResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+        /// Pauses or resumes the balancer, or changes the rate at which replicas copy their backlog.
+        /// Errors: INVALID_ARGUMENT, FAILED_PRECONDITION below feature level 20.
+        pub async fn alter_balancer(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AlterBalancerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterBalancerResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.AdminService/AlterBalancer";
+            let method = GrpcMethod::new("thalweg.v1.AdminService", "AlterBalancer");
+            let codec = crate::unary::Codec::decoding::<super::AlterBalancerResponse>();
             let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
             Ok(response.map(crate::unary::Incoming::downcast))
         }
@@ -7393,6 +7795,7 @@ pub mod admin_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with AdminServiceServer.
@@ -7505,7 +7908,7 @@ pub mod admin_service_server {
         >;
         /// Moves partitions to other replicas. Answers when the change is recorded in the metadata.
         /// ListReassignments shows the progress.
-        /// Errors: NOT_FOUND, INVALID_ARGUMENT with the name of the field.
+        /// Errors: NOT_FOUND, INVALID_ARGUMENT with the name of the field, FAILED_PRECONDITION if a disk would fill.
         async fn reassign_partitions(
             &self,
             request: tonic::Request<super::ReassignPartitionsRequest>,
@@ -7529,6 +7932,24 @@ pub mod admin_service_server {
             request: tonic::Request<super::DrainBrokerRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DrainBrokerResponse>,
+            tonic::Status,
+        >;
+        /// Describes the balancer: its state, its moves with their reasons, and each broker's disk use and traffic.
+        /// Errors: UNAVAILABLE.
+        async fn describe_balancer(
+            &self,
+            request: tonic::Request<super::DescribeBalancerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeBalancerResponse>,
+            tonic::Status,
+        >;
+        /// Pauses or resumes the balancer, or changes the rate at which replicas copy their backlog.
+        /// Errors: INVALID_ARGUMENT, FAILED_PRECONDITION below feature level 20.
+        async fn alter_balancer(
+            &self,
+            request: tonic::Request<super::AlterBalancerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterBalancerResponse>,
             tonic::Status,
         >;
         /// Removes a broker from the metadata. The broker must be down and hold no replica.
@@ -7855,6 +8276,20 @@ pub mod admin_service_server {
                     let handler = crate::unary::Handler::new(
                         &self.inner,
                         |service, request| T::drain_broker(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.AdminService/DescribeBalancer" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::describe_balancer(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.AdminService/AlterBalancer" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::alter_balancer(service, request),
                     );
                     crate::unary::serve(handler, settings, req)
                 }
@@ -8313,6 +8748,7 @@ pub mod backup_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -8320,7 +8756,7 @@ pub mod backup_service_client {
     /// delayed records, schemas and access data. The brokers' settings name the object store.
     ///
     /// Any broker accepts every call. Only super users may call.
-    /// Errors of all calls: UNSUPPORTED if the broker has no store for backups, INCOMPATIBLE_FEATURE_LEVEL, STORAGE_ERROR.
+    /// Errors of all calls: UNSUPPORTED if the broker has no store for backups, STORAGE_ERROR.
     #[derive(Debug, Clone)]
     pub struct BackupServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -8490,6 +8926,7 @@ pub mod backup_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with BackupServiceServer.
@@ -8544,7 +8981,7 @@ pub mod backup_service_server {
     /// delayed records, schemas and access data. The brokers' settings name the object store.
     ///
     /// Any broker accepts every call. Only super users may call.
-    /// Errors of all calls: UNSUPPORTED if the broker has no store for backups, INCOMPATIBLE_FEATURE_LEVEL, STORAGE_ERROR.
+    /// Errors of all calls: UNSUPPORTED if the broker has no store for backups, STORAGE_ERROR.
     #[derive(Debug)]
     pub struct BackupServiceServer<T> {
         inner: Arc<T>,
@@ -8759,6 +9196,9 @@ pub struct DescribeClusterResponse {
     /// The state of the backups. Absent for a caller who may not describe the cluster.
     #[prost(message, optional, tag = "16")]
     pub backup: ::core::option::Option<BackupStatus>,
+    /// The reasons why the balancer cannot start or end necessary moves.
+    #[prost(message, repeated, tag = "17")]
+    pub balancer_obstacles: ::prost::alloc::vec::Vec<BalancerObstacle>,
 }
 /// The topics that have the same risk of losing records. Only internal topics and those that the caller may
 /// describe are counted.
@@ -8856,6 +9296,14 @@ pub struct Broker {
     /// Where clients with Kafka's protocol reach the broker, as host:port. Empty if it has no such port.
     #[prost(string, repeated, tag = "13")]
     pub kafka_endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For a draining broker: the number of replicas that cannot move, because no other broker has enough free disk
+    /// space. Only in DescribeCluster.
+    #[prost(uint32, tag = "14")]
+    pub drain_no_room: u32,
+    /// For a draining broker: the number of partitions of deleted topics that could not be undeleted without it. They
+    /// count in replica_count. Only in DescribeCluster.
+    #[prost(uint32, tag = "15")]
+    pub drain_deleted: u32,
 }
 /// A coordinator. Coordinators serve consumer groups.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9037,7 +9485,7 @@ pub struct Usage {
     #[prost(uint64, tag = "11")]
     pub upload_lag_ms: u64,
     /// The size of the led partitions on the disks and in the object store, in bytes. A record that is in both counts
-    /// once. Absent: the broker leads no partition, or is older than 0.11.0.
+    /// once. Absent: the broker leads no partition.
     #[prost(uint64, optional, tag = "12")]
     pub total_bytes: ::core::option::Option<u64>,
 }
@@ -9093,6 +9541,8 @@ pub enum DurabilityRisk {
     SingleReplica = 1,
     /// A partition has fewer replicas than min.insync.replicas. Writes wait only for the replicas that it has.
     MinInsyncAboveReplicas = 2,
+    /// A partition has two replicas, although the cluster has three or more brokers.
+    TwoReplicas = 3,
 }
 impl DurabilityRisk {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -9104,6 +9554,7 @@ impl DurabilityRisk {
             Self::Unspecified => "DURABILITY_RISK_UNSPECIFIED",
             Self::SingleReplica => "DURABILITY_RISK_SINGLE_REPLICA",
             Self::MinInsyncAboveReplicas => "DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS",
+            Self::TwoReplicas => "DURABILITY_RISK_TWO_REPLICAS",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -9114,6 +9565,7 @@ impl DurabilityRisk {
             "DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS" => {
                 Some(Self::MinInsyncAboveReplicas)
             }
+            "DURABILITY_RISK_TWO_REPLICAS" => Some(Self::TwoReplicas),
             _ => None,
         }
     }
@@ -9146,6 +9598,8 @@ pub enum ProblemKind {
     Backup = 10,
     /// A mirror cannot copy something, or its copy lacks something.
     Mirror = 11,
+    /// The broker is alive but very slow.
+    SlowBroker = 12,
 }
 impl ProblemKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -9166,6 +9620,7 @@ impl ProblemKind {
             Self::HeldRetention => "PROBLEM_KIND_HELD_RETENTION",
             Self::Backup => "PROBLEM_KIND_BACKUP",
             Self::Mirror => "PROBLEM_KIND_MIRROR",
+            Self::SlowBroker => "PROBLEM_KIND_SLOW_BROKER",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -9183,6 +9638,7 @@ impl ProblemKind {
             "PROBLEM_KIND_HELD_RETENTION" => Some(Self::HeldRetention),
             "PROBLEM_KIND_BACKUP" => Some(Self::Backup),
             "PROBLEM_KIND_MIRROR" => Some(Self::Mirror),
+            "PROBLEM_KIND_SLOW_BROKER" => Some(Self::SlowBroker),
             _ => None,
         }
     }
@@ -9195,6 +9651,7 @@ pub mod cluster_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -9375,6 +9832,7 @@ pub mod cluster_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ClusterServiceServer.
@@ -9800,7 +10258,8 @@ pub struct SubscribeRevoked {
     pub revocation_id: u64,
 }
 /// Continues at other offsets. The tag of each later `records` event holds the number of seeks that the server
-/// had processed when it sent the event. Events with a smaller number were sent before the seek.
+/// had processed when it sent the event. Events with a smaller number were sent before the seek. After a seek
+/// beyond its end, a partition fails with OFFSET_OUT_OF_RANGE and waits for another seek.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubscribeSeek {
     /// The new positions.
@@ -10014,7 +10473,8 @@ pub struct PollRequest {
     /// larger.
     #[prost(uint32, optional, tag = "7")]
     pub max_bytes: ::core::option::Option<u32>,
-    /// New positions in assigned partitions. The poll continues from there.
+    /// New positions in assigned partitions. The poll continues from there. An offset beyond the end fails the call
+    /// with OFFSET_OUT_OF_RANGE.
     #[prost(message, repeated, tag = "8")]
     pub seek: ::prost::alloc::vec::Vec<PartitionPosition>,
     /// Partitions to pause. They stay assigned, and the member keeps its position in them. A pause applies to
@@ -10114,6 +10574,10 @@ pub struct HeartbeatRequest {
     /// one join_life.
     #[prost(uint64, optional, tag = "14")]
     pub join_attempt: ::core::option::Option<u64>,
+    /// Whether the member applies HeartbeatResponse.filter. Sent when joining. A group with a filter refuses other
+    /// members with INVALID_REQUEST.
+    #[prost(bool, tag = "15")]
+    pub applies_filter: bool,
 }
 /// Partitions. A separate message, so that an empty set differs from an absent field.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -10143,6 +10607,9 @@ pub struct HeartbeatResponse {
     /// Absent when the member leaves.
     #[prost(uint32, optional, tag = "5")]
     pub session_timeout_ms: ::core::option::Option<u32>,
+    /// The group's filter. It does not change while the member is in the group. Empty: all records match.
+    #[prost(string, tag = "6")]
+    pub filter: ::prost::alloc::string::String,
 }
 /// Leaves a group. Nothing is committed: a member that polls must commit with its last cursor first.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10421,6 +10888,12 @@ pub struct GroupDescription {
     /// Whether no member has ever joined. All its offsets were then committed from outside.
     #[prost(bool, tag = "12")]
     pub never_joined: bool,
+    /// The group's filter. Empty: all records match.
+    #[prost(string, tag = "13")]
+    pub filter: ::prost::alloc::string::String,
+    /// Whether topics are left out because the caller may not describe them. The whole lag may then be higher.
+    #[prost(bool, tag = "14")]
+    pub has_hidden_topics: bool,
 }
 /// The partitions of a topic in which a group has no committed offset, except those that are known to be empty.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10553,13 +11026,15 @@ pub struct ResetOffsetsRequest {
     /// the partitions, and delivers all records from the new offsets on.
     #[prost(enumeration = "GroupKind", tag = "8")]
     pub kind: i32,
-    /// The new offset. An offset outside the log is moved to the nearest end of the log.
+    /// The new offset. An offset beyond the partition's end fails with OFFSET_OUT_OF_RANGE. An offset before the
+    /// first record, and the result of a shift, are moved into the log.
     #[prost(oneof = "reset_offsets_request::To", tags = "3, 4, 5, 7")]
     pub to: ::core::option::Option<reset_offsets_request::To>,
 }
 /// Nested message and enum types in `ResetOffsetsRequest`.
 pub mod reset_offsets_request {
-    /// The new offset. An offset outside the log is moved to the nearest end of the log.
+    /// The new offset. An offset beyond the partition's end fails with OFFSET_OUT_OF_RANGE. An offset before the
+    /// first record, and the result of a shift, are moved into the log.
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum To {
         /// The first offset that still exists, the end of the log, or the offset for a timestamp. The new offset
@@ -10626,6 +11101,29 @@ pub struct ResetResult {
     /// offset is this one. With `offset` and `shift_by`, the group skips the transaction's first records.
     #[prost(int64, optional, tag = "6")]
     pub open_transaction_offset: ::core::option::Option<i64>,
+}
+/// The settings of a group to change.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfigureGroupRequest {
+    /// The group's id.
+    #[prost(string, tag = "1")]
+    pub group_id: ::prost::alloc::string::String,
+    /// The members get only the records that match, and those on which the filter cannot decide. The others count as
+    /// handled. Members must use Subscribe or Poll, with plain records. At most 1,024 bytes. Empty: all records match.
+    /// Absent: no change.
+    #[prost(string, optional, tag = "2")]
+    pub filter: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// The settings of a group.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConfigureGroupResponse {
+    /// The group's filter.
+    #[prost(string, tag = "1")]
+    pub filter: ::prost::alloc::string::String,
+    /// The committed offsets, ordered by topic and partition. The filter applies from these offsets on, and to all
+    /// that the group reads of other partitions.
+    #[prost(message, repeated, tag = "2")]
+    pub offsets: ::prost::alloc::vec::Vec<CommittedOffset>,
 }
 /// The start offset of a partition that has no committed offset, or whose committed offset is after the end of
 /// the log. If records were deleted before the group read them, the group continues at the first remaining
@@ -10751,6 +11249,7 @@ pub mod group_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -10943,7 +11442,7 @@ pub mod group_service_client {
         /// the offsets are durable.
         /// Errors: UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH, FENCED_INSTANCE, GROUP_NOT_EMPTY, COORDINATOR_NOT_AVAILABLE.
         /// Errors of single partitions: STALE_MEMBER_EPOCH (not assigned to the member), INVALID_REQUEST (metadata
-        /// too long, negative offset), UNKNOWN_TOPIC.
+        /// too long, negative offset), OFFSET_OUT_OF_RANGE (beyond the partition's end), UNKNOWN_TOPIC.
         pub async fn commit_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::CommitOffsetsRequest>,
@@ -11058,6 +11557,22 @@ pub mod group_service_client {
             let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
             Ok(response.map(crate::unary::Incoming::downcast))
         }
+        /// Changes the filter of a group without members, or only returns it. A change creates the group if necessary.
+        /// Errors: GROUP_NOT_EMPTY, INVALID_REQUEST, UNKNOWN_GROUP, UNSTABLE_OFFSETS, UNSUPPORTED (feature level).
+        pub async fn configure_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ConfigureGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ConfigureGroupResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.v1.GroupService/ConfigureGroup";
+            let method = GrpcMethod::new("thalweg.v1.GroupService", "ConfigureGroup");
+            let codec = crate::unary::Codec::decoding::<super::ConfigureGroupResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
     }
 }
 /// Generated server implementations.
@@ -11068,6 +11583,7 @@ pub mod group_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with GroupServiceServer.
@@ -11131,7 +11647,7 @@ pub mod group_service_server {
         /// the offsets are durable.
         /// Errors: UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH, FENCED_INSTANCE, GROUP_NOT_EMPTY, COORDINATOR_NOT_AVAILABLE.
         /// Errors of single partitions: STALE_MEMBER_EPOCH (not assigned to the member), INVALID_REQUEST (metadata
-        /// too long, negative offset), UNKNOWN_TOPIC.
+        /// too long, negative offset), OFFSET_OUT_OF_RANGE (beyond the partition's end), UNKNOWN_TOPIC.
         async fn commit_offsets(
             &self,
             request: tonic::Request<super::CommitOffsetsRequest>,
@@ -11195,6 +11711,15 @@ pub mod group_service_server {
             request: tonic::Request<super::ResetOffsetsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ResetOffsetsResponse>,
+            tonic::Status,
+        >;
+        /// Changes the filter of a group without members, or only returns it. A change creates the group if necessary.
+        /// Errors: GROUP_NOT_EMPTY, INVALID_REQUEST, UNKNOWN_GROUP, UNSTABLE_OFFSETS, UNSUPPORTED (feature level).
+        async fn configure_group(
+            &self,
+            request: tonic::Request<super::ConfigureGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ConfigureGroupResponse>,
             tonic::Status,
         >;
     }
@@ -11411,6 +11936,13 @@ pub mod group_service_server {
                     let handler = crate::unary::Handler::new(
                         &self.inner,
                         |service, request| T::reset_offsets(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.v1.GroupService/ConfigureGroup" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::configure_group(service, request),
                     );
                     crate::unary::serve(handler, settings, req)
                 }
@@ -11673,7 +12205,7 @@ pub struct ConfigureQueueRequest {
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
     /// Topics that the queue reads from now on, besides those that it reads already. It then has a backlog before its
-    /// first worker connects. They must exist. Needs the rights of a worker, and feature level 19.
+    /// first worker connects. They must exist. Needs the rights of a worker.
     #[prost(string, repeated, tag = "20")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -11686,6 +12218,23 @@ pub struct ConfigureQueueResponse {
     /// The topics of the request. A broker that is too old to add them leaves this empty.
     #[prost(string, repeated, tag = "20")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// If the request sets or unsets share.filter: the offsets from which the filter applies. In other partitions, it
+    /// applies to all records that the queue reads. Empty with validate_only.
+    #[prost(message, repeated, tag = "21")]
+    pub filter_starts: ::prost::alloc::vec::Vec<QueueFilterStart>,
+}
+/// The offset from which a queue's filter applies in one partition. Earlier records stay jobs, or stay skipped.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueFilterStart {
+    /// The topic's name.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The offset of the first record that the filter tests.
+    #[prost(int64, tag = "3")]
+    pub offset: i64,
 }
 /// One setting of a queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -11712,6 +12261,9 @@ pub struct DescribeQueueRequest {
     /// Leave out the workers and the partitions. The right describe-configs on the group is then enough.
     #[prost(bool, tag = "2")]
     pub settings_only: bool,
+    /// List the largest tenants. The server reads one record of each.
+    #[prost(bool, tag = "3")]
+    pub with_tenants: bool,
 }
 /// The description of a queue.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -11738,6 +12290,38 @@ pub struct DescribeQueueResponse {
     /// leader does not answer, the queue reads no topic yet, or the caller may not describe all its topics.
     #[prost(int64, optional, tag = "20")]
     pub backlog: ::core::option::Option<i64>,
+    /// With with_tenants and the setting share.fair.by: the 10 tenants with the most unfinished records, largest first.
+    /// Only records below `scanned_offset` count. Empty unless the caller may read all topics of the queue.
+    #[prost(message, repeated, tag = "21")]
+    pub tenants: ::prost::alloc::vec::Vec<QueueTenant>,
+}
+/// The unfinished records with one value of the key or header that share.fair.by names.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QueueTenant {
+    /// The first 256 bytes of the value. Absent: the records have no value, or it could not be read in time.
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    pub name: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Whether the records have no value. This includes records that a change of share.fair.by has not reached.
+    #[prost(bool, tag = "2")]
+    pub is_unnamed: bool,
+    /// The records that wait for a worker.
+    #[prost(int64, tag = "3")]
+    pub waiting: i64,
+    /// The records that are locked.
+    #[prost(int64, tag = "4")]
+    pub locked: i64,
+    /// The records that wait for the end of a pause.
+    #[prost(int64, tag = "5")]
+    pub retrying: i64,
+    /// The topic of one of the records.
+    #[prost(string, tag = "6")]
+    pub topic: ::prost::alloc::string::String,
+    /// That record's partition.
+    #[prost(int32, tag = "7")]
+    pub partition: i32,
+    /// That record's offset.
+    #[prost(int64, tag = "8")]
+    pub offset: i64,
 }
 /// A worker of a queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -11773,8 +12357,8 @@ pub struct QueuePartition {
     /// The first offset that is neither accepted nor dead. Absent: the start position is not known yet.
     #[prost(int64, optional, tag = "3")]
     pub start_offset: ::core::option::Option<i64>,
-    /// The records that wait for a worker. Behind `scanned_offset`, each offset counts, also those of markers and
-    /// aborted records.
+    /// The records that wait for a worker. Behind `scanned_offset`, each offset counts, also those of markers,
+    /// aborted records, and records that the filter has not tested yet.
     #[prost(int64, tag = "4")]
     pub waiting: i64,
     /// The records that are locked.
@@ -11805,7 +12389,7 @@ pub struct QueuePartition {
     /// The high watermark. Absent: the leader does not answer, so `waiting` may be too low.
     #[prost(int64, optional, tag = "13")]
     pub log_end_offset: ::core::option::Option<i64>,
-    /// How many records were accepted. This total and the next two are absent below feature level 19.
+    /// How many records were accepted.
     #[prost(int64, optional, tag = "14")]
     pub accepted_total: ::core::option::Option<i64>,
     /// How many deliveries have failed, apart from those after which the record was dead.
@@ -11816,6 +12400,17 @@ pub struct QueuePartition {
     /// deletes.
     #[prost(int64, optional, tag = "16")]
     pub expired_total: ::core::option::Option<i64>,
+    /// How many records the queue's filter has skipped.
+    #[prost(int64, optional, tag = "17")]
+    pub skipped_total: ::core::option::Option<i64>,
+    /// The rank of the topic in share.priority: 1 is the highest, and the topics that it does not name share the last
+    /// rank. 0: the queue has no priorities.
+    #[prost(uint32, tag = "18")]
+    pub priority: u32,
+    /// Whether a queue with fairness or a filter has reached the limit of its look-ahead. Tenants behind `scanned_offset`
+    /// then wait until the queue reaches them, and `waiting` includes records that the filter may skip.
+    #[prost(bool, tag = "19")]
+    pub is_lookahead_full: bool,
 }
 /// Selects dead records.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -12046,8 +12641,7 @@ pub enum Outcome {
     /// The work has not begun, for example because the worker stops. The record is delivered again at once, and this
     /// delivery does not count.
     Return = 5,
-    /// The work must wait. The record is delivered again after `duration_ms`, and this delivery does not count. Needs
-    /// feature level 19.
+    /// The work must wait. The record is delivered again after `duration_ms`, and this delivery does not count.
     Snooze = 6,
 }
 impl Outcome {
@@ -12088,6 +12682,7 @@ pub mod queue_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -12096,8 +12691,7 @@ pub mod queue_service_client {
     ///
     /// Queues and consumer groups share their ids and their rights. A queue exists from its first worker or setting on.
     /// GroupService lists, resets and deletes queues. Any broker accepts every call.
-    /// Errors of all calls: WRONG_GROUP_KIND (the id belongs to a consumer group), COORDINATOR_NOT_AVAILABLE,
-    /// INCOMPATIBLE_FEATURE_LEVEL.
+    /// Errors of all calls: WRONG_GROUP_KIND (the id belongs to a consumer group), COORDINATOR_NOT_AVAILABLE.
     #[derive(Debug, Clone)]
     pub struct QueueServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -12225,7 +12819,7 @@ pub mod queue_service_client {
             Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Accepts, releases, rejects or renews locked records. Answers when that is durable.
-        /// Errors of single settlements: LOCK_LOST, INCOMPATIBLE_FEATURE_LEVEL.
+        /// Errors of single settlements: LOCK_LOST.
         pub async fn settle(
             &mut self,
             request: impl tonic::IntoRequest<super::SettleRequest>,
@@ -12238,8 +12832,10 @@ pub mod queue_service_client {
             Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Changes settings of a queue, and creates the queue if necessary. Needs the right alter-configs on the group, and
-        /// the right to write to a dead-letter topic that it names.
-        /// Errors: INVALID_CONFIG, GROUP_NOT_EMPTY (the change needs a queue without unsettled records).
+        /// the right to write to a dead-letter topic that it names. A change of share.filter needs the right to read the
+        /// queue's topics. share.priority adds its topics to the queue, which needs the right to read them and the group.
+        /// Errors: INVALID_CONFIG, GROUP_NOT_EMPTY (the change needs a queue without unsettled records), UNSUPPORTED (a
+        /// filter, priorities or fairness below feature level 20).
         pub async fn configure_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::ConfigureQueueRequest>,
@@ -12303,7 +12899,7 @@ pub mod queue_service_client {
             let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
             Ok(response.map(crate::unary::Incoming::downcast))
         }
-        /// Writes the letters in a queue's dead-letter topic to their topics and partitions again, where consumer groups read
+        /// Writes the letters in a queue's dead-letter topic to their topics and partitions again. No other reader gets
         /// them. Only records that are still dead are written, once each, and they are then no longer dead. The first call
         /// only notes which letters exist. Repeat it with each answer's `resume`, and add up the counts. Safe to retry.
         /// Errors: UNKNOWN_GROUP, UNKNOWN_TOPIC, INVALID_CONFIG (the queue has no dead-letter topic).
@@ -12363,6 +12959,7 @@ pub mod queue_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with QueueServiceServer.
@@ -12391,14 +12988,16 @@ pub mod queue_service_server {
             request: tonic::Request<super::ReceiveRequest>,
         ) -> std::result::Result<tonic::Response<super::ReceiveResponse>, tonic::Status>;
         /// Accepts, releases, rejects or renews locked records. Answers when that is durable.
-        /// Errors of single settlements: LOCK_LOST, INCOMPATIBLE_FEATURE_LEVEL.
+        /// Errors of single settlements: LOCK_LOST.
         async fn settle(
             &self,
             request: tonic::Request<super::SettleRequest>,
         ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>;
         /// Changes settings of a queue, and creates the queue if necessary. Needs the right alter-configs on the group, and
-        /// the right to write to a dead-letter topic that it names.
-        /// Errors: INVALID_CONFIG, GROUP_NOT_EMPTY (the change needs a queue without unsettled records).
+        /// the right to write to a dead-letter topic that it names. A change of share.filter needs the right to read the
+        /// queue's topics. share.priority adds its topics to the queue, which needs the right to read them and the group.
+        /// Errors: INVALID_CONFIG, GROUP_NOT_EMPTY (the change needs a queue without unsettled records), UNSUPPORTED (a
+        /// filter, priorities or fairness below feature level 20).
         async fn configure_queue(
             &self,
             request: tonic::Request<super::ConfigureQueueRequest>,
@@ -12434,7 +13033,7 @@ pub mod queue_service_server {
             tonic::Response<super::RetryDeadRecordsResponse>,
             tonic::Status,
         >;
-        /// Writes the letters in a queue's dead-letter topic to their topics and partitions again, where consumer groups read
+        /// Writes the letters in a queue's dead-letter topic to their topics and partitions again. No other reader gets
         /// them. Only records that are still dead are written, once each, and they are then no longer dead. The first call
         /// only notes which letters exist. Repeat it with each answer's `resume`, and add up the counts. Safe to retry.
         /// Errors: UNKNOWN_GROUP, UNKNOWN_TOPIC, INVALID_CONFIG (the queue has no dead-letter topic).
@@ -12469,8 +13068,7 @@ pub mod queue_service_server {
     ///
     /// Queues and consumer groups share their ids and their rights. A queue exists from its first worker or setting on.
     /// GroupService lists, resets and deletes queues. Any broker accepts every call.
-    /// Errors of all calls: WRONG_GROUP_KIND (the id belongs to a consumer group), COORDINATOR_NOT_AVAILABLE,
-    /// INCOMPATIBLE_FEATURE_LEVEL.
+    /// Errors of all calls: WRONG_GROUP_KIND (the id belongs to a consumer group), COORDINATOR_NOT_AVAILABLE.
     #[derive(Debug)]
     pub struct QueueServiceServer<T> {
         inner: Arc<T>,
@@ -12715,6 +13313,10 @@ pub struct DescribeDelaysResponse {
     /// The topics with waiting records, ordered by name.
     #[prost(message, repeated, tag = "1")]
     pub topics: ::prost::alloc::vec::Vec<TopicDelays>,
+    /// Whether the topic of the request still remembers the message id of a delayed write. The record may be waiting,
+    /// delivered or cancelled. False if the request names no topic.
+    #[prost(bool, tag = "2")]
+    pub has_message_ids: bool,
 }
 /// The records that wait for one topic.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -12810,8 +13412,8 @@ pub struct CancelDelayedRecordsRequest {
     #[prost(int32, optional, tag = "5")]
     pub partition: ::core::option::Option<i32>,
 }
-/// The result of a cancellation. Both numbers are 0 if no such record waits, for example because it is delivered.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+/// The result of a cancellation.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelDelayedRecordsResponse {
     /// The number of records that are cancelled.
     #[prost(uint64, tag = "1")]
@@ -12819,6 +13421,12 @@ pub struct CancelDelayedRecordsResponse {
     /// The number of records whose delivery has begun, and which cannot be cancelled any more.
     #[prost(uint64, tag = "2")]
     pub too_late: u64,
+    /// The ids that match no waiting record. Their records are delivered or cancelled, or have never existed.
+    #[prost(string, repeated, tag = "3")]
+    pub missing_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// RECORD_NOT_PENDING, if there are missing ids or `too_late` is above 0.
+    #[prost(message, optional, tag = "4")]
+    pub error: ::core::option::Option<Error>,
 }
 /// The records to move, and their new time.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -12849,8 +13457,8 @@ pub mod reschedule_delayed_records_request {
         AtMs(i64),
     }
 }
-/// The result of a rescheduling. Both counts are 0 if no such record waits, for example because it is delivered.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+/// The result of a rescheduling.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RescheduleDelayedRecordsResponse {
     /// The number of records that have the new time.
     #[prost(uint64, tag = "1")]
@@ -12861,6 +13469,12 @@ pub struct RescheduleDelayedRecordsResponse {
     /// The new time, in milliseconds since the Unix epoch.
     #[prost(int64, tag = "3")]
     pub due_ms: i64,
+    /// The ids that match no waiting record. Their records are delivered or cancelled, or have never existed.
+    #[prost(string, repeated, tag = "4")]
+    pub missing_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// RECORD_NOT_PENDING, if there are missing ids or `too_late` is above 0.
+    #[prost(message, optional, tag = "5")]
+    pub error: ::core::option::Option<Error>,
 }
 /// Generated client implementations.
 pub mod delay_service_client {
@@ -12870,6 +13484,7 @@ pub mod delay_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -12993,7 +13608,8 @@ pub mod delay_service_client {
         }
         /// Removes records that wait. Those that the answer counts as cancelled are never appended. After an error some may be
         /// cancelled, and the call can be repeated. Needs the right to write to the topic, or with `all` the right to delete it.
-        /// Errors: INCOMPATIBLE_FEATURE_LEVEL.
+        /// Errors: RECORD_NOT_PENDING if an id matches no waiting record, or the delivery of a
+        /// record has begun. The other records are then cancelled. A repeated call gets this error too.
         pub async fn cancel_delayed_records(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelDelayedRecordsRequest>,
@@ -13010,7 +13626,8 @@ pub mod delay_service_client {
         }
         /// Gives waiting records a new time. The records of one partition move atomically, and keep their order. After an
         /// error some partitions may be done, and the call can be repeated. Needs the right to write to the topic.
-        /// Errors: UNKNOWN_TOPIC, INCOMPATIBLE_FEATURE_LEVEL, CONCURRENT_TRANSACTIONS while a record's transaction is open.
+        /// Errors: UNKNOWN_TOPIC, CONCURRENT_TRANSACTIONS while a record's transaction is open;
+        /// RECORD_NOT_PENDING as for a cancellation.
         pub async fn reschedule_delayed_records(
             &mut self,
             request: impl tonic::IntoRequest<super::RescheduleDelayedRecordsRequest>,
@@ -13035,6 +13652,7 @@ pub mod delay_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with DelayServiceServer.
@@ -13059,7 +13677,8 @@ pub mod delay_service_server {
         >;
         /// Removes records that wait. Those that the answer counts as cancelled are never appended. After an error some may be
         /// cancelled, and the call can be repeated. Needs the right to write to the topic, or with `all` the right to delete it.
-        /// Errors: INCOMPATIBLE_FEATURE_LEVEL.
+        /// Errors: RECORD_NOT_PENDING if an id matches no waiting record, or the delivery of a
+        /// record has begun. The other records are then cancelled. A repeated call gets this error too.
         async fn cancel_delayed_records(
             &self,
             request: tonic::Request<super::CancelDelayedRecordsRequest>,
@@ -13069,7 +13688,8 @@ pub mod delay_service_server {
         >;
         /// Gives waiting records a new time. The records of one partition move atomically, and keep their order. After an
         /// error some partitions may be done, and the call can be repeated. Needs the right to write to the topic.
-        /// Errors: UNKNOWN_TOPIC, INCOMPATIBLE_FEATURE_LEVEL, CONCURRENT_TRANSACTIONS while a record's transaction is open.
+        /// Errors: UNKNOWN_TOPIC, CONCURRENT_TRANSACTIONS while a record's transaction is open;
+        /// RECORD_NOT_PENDING as for a cancellation.
         async fn reschedule_delayed_records(
             &self,
             request: tonic::Request<super::RescheduleDelayedRecordsRequest>,
@@ -13601,6 +14221,7 @@ pub mod transaction_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -13828,6 +14449,7 @@ pub mod transaction_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TransactionServiceServer.
@@ -14408,6 +15030,7 @@ pub mod mirror_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -14415,7 +15038,7 @@ pub mod mirror_service_client {
     /// same offsets. Its topics are read-only until they are promoted.
     ///
     /// Any broker accepts every call. Only super users may call. Repeating a call is harmless.
-    /// Errors of all calls: INCOMPATIBLE_FEATURE_LEVEL, INVALID_REQUEST, POLICY_VIOLATION.
+    /// Errors of all calls: INVALID_REQUEST, POLICY_VIOLATION.
     #[derive(Debug, Clone)]
     pub struct MirrorServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -14596,6 +15219,7 @@ pub mod mirror_service_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with MirrorServiceServer.
@@ -14654,7 +15278,7 @@ pub mod mirror_service_server {
     /// same offsets. Its topics are read-only until they are promoted.
     ///
     /// Any broker accepts every call. Only super users may call. Repeating a call is harmless.
-    /// Errors of all calls: INCOMPATIBLE_FEATURE_LEVEL, INVALID_REQUEST, POLICY_VIOLATION.
+    /// Errors of all calls: INVALID_REQUEST, POLICY_VIOLATION.
     #[derive(Debug)]
     pub struct MirrorServiceServer<T> {
         inner: Arc<T>,

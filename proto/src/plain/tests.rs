@@ -1,7 +1,7 @@
 //! The conversion in one pass gives the same batch as the general decoder, or none.
 
 use super::*;
-use thalweg_core::batch::ProducerStamp;
+use thalweg_types::batch::ProducerStamp;
 use v1::produce_request::Payload;
 
 const NOW: Timestamp = Timestamp(1_000);
@@ -21,7 +21,7 @@ fn samples() -> Vec<v1::Record> {
         key: Some("key".into()),
         value: Some(vec![7; 200].into()),
         headers: vec![v1::Header::new("ä".as_bytes(), Some("one".into())), v1::Header::new(b"", None)],
-        timestamp_ms: Some(5),
+        timestamp_ms: Some(1_700_000_000_005),
         offset: -9,
         timestamp_type: 2,
     };
@@ -85,6 +85,7 @@ fn special_and_invalid_requests_are_left_to_the_general_decoder() {
     let records = [
         Vec::new(),
         vec![v1::Record { timestamp_ms: Some(-1), ..Default::default() }],
+        vec![v1::Record { timestamp_ms: Some(1_800_000_000), ..Default::default() }],
         vec![with_header(v1::Header::new(b"special", None))],
         vec![with_header(v1::Header::new(b"\xff", None))],
         vec![many_headers],

@@ -11,14 +11,14 @@ pub use thalweg_cluster_logs::config::{
     DEFAULT_STREAM_IN_FLIGHT_REQUESTS,
 };
 use thalweg_cluster_logs::config::{Intervals, LogsConfig};
-use thalweg_core::backoff::Backoff;
-use thalweg_core::{BrokerId, ClusterId, TopicName};
+use thalweg_object_store::StoreLocation;
 pub use thalweg_partition::upkeep::{
     CleanerConfig, DEFAULT_CLEANER_BACKOFF, DEFAULT_CLEANER_THREADS, MAX_CLEANER_THREADS,
 };
 use thalweg_runtime::config::HostPort;
 use thalweg_runtime::{ServerConfig, ServerTls};
-use thalweg_tier::StoreLocation;
+use thalweg_types::backoff::Backoff;
+use thalweg_types::{BrokerId, ClusterId, TopicName};
 
 /// How many bytes of stored records are checked each second, unless another rate is configured.
 pub const DEFAULT_SCAN_RATE: u64 = 8 << 20;

@@ -6,34 +6,38 @@ use crate::access::{AccessControl, owned};
 use crate::config::BrokerConfig;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_backups::{BackupSettings, Backups, Readers};
+use thalweg_backup::{BackupSettings, Backups};
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::hooks::WriteHooks;
+use thalweg_cluster_logs::local::partitions::BrokerTier;
+use thalweg_cluster_logs::selection::Selector;
 use thalweg_cluster_logs::{CallFuture, ClusterLogs, LocalBroker};
-use thalweg_coordination::CoordinatorClient;
-use thalweg_core::ProducerId;
-use thalweg_core::access::Principal;
-use thalweg_core::batch::BatchError;
-use thalweg_core::config::Overrides;
+use thalweg_cluster_tasks::ClusterTasks;
+use thalweg_coordinator_client::CoordinatorClient;
 use thalweg_delays::Delays;
 use thalweg_groups::Groups;
-use thalweg_mirrors::{Destination, Mirrors, SourceRegistry};
-use thalweg_partition::tier::BrokerTier;
-use thalweg_proto::internal::v1::MirroredOffsets;
+use thalweg_mirror::{Destination, Mirrors, SourceRegistry};
+use thalweg_offset_import::{GroupStore, ImportRule, OffsetImporter};
 use thalweg_proto::{ApiError, v1};
 use thalweg_queues::{HeldRetention, Queues};
-use thalweg_registry::Schemas;
 use thalweg_runtime::byte_budget::Charge;
 use thalweg_runtime::{Dialer, Supervisor};
+use thalweg_schemas::Schemas;
 use thalweg_search::{DecodingSearch, Matches, SchemaDecoder, Searches};
-use thalweg_tiering::{GroupOffsets, RestoredSchemas, SchemaBackup, Tiering};
+use thalweg_tiering::{RestoredSchemas, SchemaBackup, Tiering, TieringSettings};
 use thalweg_transactions::{ProducerOwners, Transactions};
+use thalweg_types::ProducerId;
+use thalweg_types::access::Principal;
+use thalweg_types::batch::BatchError;
+use thalweg_types::config::Overrides;
 
 /// The cluster's logs, and the features on top of them.
 #[derive(Clone)]
 pub struct Features {
     /// The logs of all partitions.
     pub logs: Arc<ClusterLogs>,
+    /// The tasks that one broker runs for the whole cluster.
+    pub tasks: Arc<ClusterTasks>,
     /// Transactions and producer ids.
     pub transactions: Arc<Transactions>,
     /// The schema registry.
@@ -77,27 +81,30 @@ impl Features {
             transactions: transactions.clone(),
             delays: delays.clone(),
         };
-        let logs = Arc::new(ClusterLogs::new(local.clone(), hooks));
+        let logs =
+            Arc::new(ClusterLogs::new(local.clone(), hooks).with_selector(Selector::new(schemas.clone())));
 
         let groups =
             Arc::new(Groups::new(local.clone(), logs.clone(), coordinators.clone(), transactions.clone()));
         let held_retention = Arc::new(HeldRetention::new(local.clone(), coordinators.clone()));
-        let queues = Arc::new(Queues::new(logs.clone(), coordinators));
+        let queues = Arc::new(Queues::new(logs.clone(), coordinators, logs.selector().clone()));
         let registry = Arc::new(RegistryAdapter(schemas.clone()));
         let searches = Arc::new(Searches::new(local.clone(), logs.clone(), registry.clone()));
-        let offsets = Arc::new(GroupsAdapter(groups.clone()));
-        let backups = Arc::new(Backups::new(local.clone(), offsets.clone(), backups));
+
+        let tasks = Arc::new(ClusterTasks::of(local));
+        let group_store = Arc::new(GroupsAdapter { groups: groups.clone(), queues: queues.clone() });
+        let offsets = Arc::new(OffsetImporter::new(local.clone(), logs.clone(), group_store));
+        let backups = Arc::new(Backups::new(local.clone(), tasks.clone(), offsets.clone(), backups));
+        let settings =
+            TieringSettings { location: config.store.location.clone(), is_default: config.store.is_default };
         let tiering =
-            Arc::new(Tiering::new(local.clone(), logs.clone(), offsets, registry, config.store.is_default));
-        let destination = MirrorAdapter {
-            groups: groups.clone(),
-            queues: queues.clone(),
-            schemas: schemas.clone(),
-            tiering: tiering.clone(),
-        };
-        let mirrors = Arc::new(Mirrors::new(local.clone(), logs.clone(), Arc::new(destination), dialer));
+            Arc::new(Tiering::new(local.clone(), tasks.clone(), offsets.clone(), registry, settings));
+        let destination = Arc::new(MirrorAdapter { schemas: schemas.clone(), tiering: tiering.clone() });
+        let mirrors =
+            Arc::new(Mirrors::new(local.clone(), logs.clone(), tasks.clone(), offsets, destination, dialer));
         Features {
             logs,
+            tasks,
             transactions,
             schemas,
             delays,
@@ -172,71 +179,25 @@ impl SchemaBackup for RegistryAdapter {
     }
 }
 
-/// Consumer groups, as tiering and backups use them.
-struct GroupsAdapter(Arc<Groups>);
-
-impl Readers for GroupsAdapter {
-    fn restore_offsets<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: v1::CommitOffsetsRequest,
-        is_queue: bool,
-    ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
-        let kind = if is_queue { v1::GroupKind::Queue } else { v1::GroupKind::Unspecified };
-        self.0.restore_offsets(caller, request, kind)
-    }
-}
-
-impl GroupOffsets for GroupsAdapter {
-    fn list_groups<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: v1::ListGroupsRequest,
-    ) -> CallFuture<'a, (v1::ListGroupsResponse, Charge)> {
-        self.0.list_groups(caller, request)
-    }
-
-    fn fetch_offsets<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: v1::FetchOffsetsRequest,
-    ) -> CallFuture<'a, (v1::FetchOffsetsResponse, Charge)> {
-        self.0.fetch_offsets(caller, request)
-    }
-
-    fn restore_offsets<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: v1::CommitOffsetsRequest,
-    ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
-        self.0.restore_offsets(caller, request, v1::GroupKind::Unspecified)
-    }
-
-    fn commit_offsets<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: v1::CommitOffsetsRequest,
-    ) -> CallFuture<'a, (v1::CommitOffsetsResponse, Charge)> {
-        self.0.commit_offsets(caller, request)
-    }
-}
-
-/// Groups, queues, the registry and tiering, as mirrors use them.
-struct MirrorAdapter {
+/// Groups and queues, as the importer of offsets uses them.
+struct GroupsAdapter {
     groups: Arc<Groups>,
     queues: Arc<Queues>,
-    schemas: Arc<Schemas>,
-    tiering: Arc<Tiering>,
 }
 
-impl Destination for MirrorAdapter {
+impl GroupStore for GroupsAdapter {
     fn commit_offsets<'a>(
         &'a self,
         caller: &'a Caller,
         request: v1::CommitOffsetsRequest,
-        stage: MirroredOffsets,
+        kind: v1::GroupKind,
+        rule: ImportRule,
     ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
-        self.groups.mirror_offsets(caller, request, stage)
+        match rule {
+            ImportRule::Awaited => self.groups.restore_offsets(caller, request, kind),
+            ImportRule::IfUnread => without_charge(self.groups.commit_offsets(caller, request)),
+            ImportRule::Mirrored(stage) => self.groups.mirror_offsets(caller, request, stage),
+        }
     }
 
     fn list_groups<'a>(
@@ -271,6 +232,22 @@ impl Destination for MirrorAdapter {
         without_charge(self.groups.reset_offsets(caller, request))
     }
 
+    fn delete_offsets<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::DeleteOffsetsRequest,
+    ) -> CallFuture<'a, v1::DeleteOffsetsResponse> {
+        without_charge(self.groups.delete_offsets(caller, request))
+    }
+}
+
+/// The registry and tiering, as mirrors use them.
+struct MirrorAdapter {
+    schemas: Arc<Schemas>,
+    tiering: Arc<Tiering>,
+}
+
+impl Destination for MirrorAdapter {
     fn copy_schemas<'a>(&'a self, caller: &'a Caller, source: SourceRegistry) -> CallFuture<'a, Vec<String>> {
         self.schemas.mirror(caller, source)
     }

@@ -1,5 +1,6 @@
-//! Measures how long the syncs of each log directory take, for the metrics.
+//! Measures how long the syncs of each log directory take, for the metrics and the broker's stalls.
 
+use crate::stalls::Stalls;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,12 +13,16 @@ pub struct FlushTimes(BTreeMap<PathBuf, Arc<Histogram>>);
 
 impl FlushTimes {
     /// Starts to measure the syncs of `logs`.
-    pub fn of(logs: &LogManager) -> FlushTimes {
+    pub fn of(logs: &LogManager, stalls: &Arc<Stalls>) -> FlushTimes {
         let dirs = logs.dir_states().into_iter().map(|dir| (dir.path, Arc::default()));
         let times: BTreeMap<PathBuf, Arc<Histogram>> = dirs.collect();
         logs.on_flush(|dir| {
             let histogram = times.get(dir).map(Arc::clone).unwrap_or_default();
-            Arc::new(move |took| histogram.record(took))
+            let stalls = Arc::clone(stalls);
+            Arc::new(move |took| {
+                histogram.record(took);
+                stalls.note_sync(took);
+            })
         });
         FlushTimes(times)
     }

@@ -22,6 +22,7 @@ mod kafka;
 pub mod metrics;
 mod operations;
 mod parts;
+pub mod stalls;
 
 pub use access::{AccessConfig, AccessMode, SecretHash};
 pub use broker::{
@@ -31,6 +32,6 @@ pub use config::{
     BackupConfig, BrokerConfig, BrokerIntervals, BrokerLimits, CleanerConfig, ConfigError, HttpConfig,
     KafkaConfig, ReplicationConfig, StoreConfig,
 };
-pub use thalweg_backups::Store as BackupStore;
+pub use thalweg_backup::Store as BackupStore;
+pub use thalweg_object_store::{ObjectStore, StoreLocation};
 pub use thalweg_partition::replicas;
-pub use thalweg_tier::{ObjectStore, StoreLocation};

@@ -7,11 +7,12 @@ use crate::features::Features;
 use crate::flush_times::FlushTimes;
 use crate::health::warnings::SecurityWarnings;
 use crate::operations::Operations;
+use crate::stalls::Stalls;
 use futures_util::FutureExt;
 use std::sync::Arc;
-use thalweg_backups::BackupSettings;
-use thalweg_client::controllers::{ClusterClock, MetadataStore};
+use thalweg_backup::BackupSettings;
 use thalweg_cluster_logs::LocalBroker;
+use thalweg_controller_client::{ClusterClock, MetadataStore};
 use thalweg_partition::Engine;
 use thalweg_partition::connections::Connections;
 use thalweg_partition::repair::ScanCounts;
@@ -47,6 +48,8 @@ pub struct Parts {
     pub half_received_internal: Arc<ByteBudget>,
     /// How long the syncs of each log directory take.
     pub flushes: FlushTimes,
+    /// The times in which this broker stood still.
+    pub stalls: Arc<Stalls>,
     /// The counters of each log cleaner.
     pub cleaners: Vec<Arc<CleanerCounts>>,
     /// Opens connections to other services.
@@ -87,7 +90,8 @@ impl Parts {
     ) -> Arc<Parts> {
         let config = Arc::new(config);
         let shutdown = supervisor.shutdown().clone();
-        let flushes = FlushTimes::of(replicas.logs());
+        let stalls = Arc::new(Stalls::default());
+        let flushes = FlushTimes::of(replicas.logs(), &stalls);
         let connections = Arc::new(Connections::new(dialer.clone()));
         let access = Arc::new(AccessControl::new(&config.access, Arc::clone(&metadata), Arc::clone(&clock)));
         let engine = Arc::new(Engine {
@@ -139,6 +143,7 @@ impl Parts {
             features,
             warnings,
             flushes,
+            stalls,
             dialer,
         })
     }

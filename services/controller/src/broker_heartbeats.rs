@@ -1,18 +1,20 @@
 //! Handles brokers' heartbeats on the leading controller, from unary calls and from session streams.
 
+use crate::balancer::Balancer;
 use crate::process_kind::Brokers;
 use crate::quorum::{Quorum, no_leader};
 use crate::reports::Reports;
 use crate::session_stream::HeartbeatHandler;
 use crate::session_tracker::SessionTracker;
-use thalweg_core::metadata::Command;
-use thalweg_core::metadata::command::BrokerRef;
-use thalweg_core::{BrokerEpoch, BrokerId, ErrorCode, Retriable};
+use std::sync::Arc;
+use thalweg_metadata::Command;
+use thalweg_metadata::command::BrokerRef;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerSessionRequest, BrokerSessionResponse,
 };
 use thalweg_runtime::SystemClock;
+use thalweg_types::{BrokerEpoch, BrokerId, ErrorCode, Retriable};
 
 /// How many metadata versions a broker may be behind and still count as caught up. The metadata may change
 /// all the time.
@@ -23,12 +25,22 @@ const CAUGHT_UP_WITHIN: u64 = 100;
 pub struct BrokerHeartbeats {
     tracker: SessionTracker<Brokers>,
     reports: Reports,
+    balancer: Arc<Balancer>,
 }
 
 impl BrokerHeartbeats {
-    /// Handles the heartbeats of the brokers in `tracker`, and stores what they report in `reports`.
-    pub fn new(tracker: SessionTracker<Brokers>, reports: Reports) -> BrokerHeartbeats {
-        BrokerHeartbeats { tracker, reports }
+    /// Handles the heartbeats of the brokers in `tracker`, and stores what they report in `reports` and `balancer`.
+    pub fn new(
+        tracker: SessionTracker<Brokers>,
+        reports: Reports,
+        balancer: Arc<Balancer>,
+    ) -> BrokerHeartbeats {
+        BrokerHeartbeats { tracker, reports, balancer }
+    }
+
+    /// The balancer that gets the brokers' loads.
+    pub fn balancer(&self) -> &Balancer {
+        &self.balancer
     }
 
     /// What the brokers report about themselves with their heartbeats.
@@ -141,7 +153,15 @@ impl HeartbeatHandler for BrokerHeartbeats {
         let image = self.quorum().published().image();
         if image.broker(id).is_some_and(|known| known.epoch == epoch) {
             self.reports.note(id, epoch, report);
+            if let Some(load) = &report.load {
+                self.balancer.note_report(id, epoch, load);
+            }
         }
+    }
+
+    async fn after_shutdown(&self, heartbeat: BrokerHeartbeatRequest, _: BrokerHeartbeatResponse) {
+        let (id, epoch) = BrokerHeartbeats::sender(&heartbeat);
+        crate::unregister::fence_if_drained(self.quorum(), BrokerRef { id, epoch }).await;
     }
 
     fn response(answer: BrokerHeartbeatResponse) -> BrokerSessionResponse {

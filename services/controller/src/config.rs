@@ -7,10 +7,10 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
-use thalweg_core::metadata::Endpoint;
-use thalweg_core::metadata::limits::{MAX_CONTROLLERS, MAX_PARTITIONS_PER_TOPIC, MAX_REPLICATION_FACTOR};
-use thalweg_core::{ClusterId, NodeId};
+use thalweg_metadata::balance::BalanceLimits;
 use thalweg_runtime::ServerTls;
+use thalweg_types::limits::{MAX_CONTROLLERS, MAX_PARTITIONS_PER_TOPIC, MAX_REPLICATION_FACTOR};
+use thalweg_types::{ClusterId, Endpoint, NodeId};
 
 /// Partitions of a new topic if the request names no number (`num.partitions`).
 pub const DEFAULT_PARTITIONS: i32 = 1;
@@ -39,10 +39,6 @@ pub const LEADER_BALANCE_INTERVAL: Duration = Duration::from_secs(300);
 /// Percentage of a broker's preferred leaderships that may be on other brokers
 /// (`leader.imbalance.per.broker.percentage`).
 pub const LEADER_IMBALANCE_PERCENT: u32 = 10;
-/// Partitions of which a broker gets new replicas at the same time.
-pub const MAX_MOVES_PER_BROKER: usize = 5;
-/// Partitions that get new replicas at the same time in the whole cluster.
-pub const MAX_MOVES: usize = 20;
 /// How long a new controller may take to answer and to receive the Raft log.
 pub const CATCH_UP: Duration = Duration::from_secs(45);
 /// How long a request waits for the Raft group.
@@ -135,13 +131,21 @@ pub struct ControllerConfig {
     /// Percentage of a broker's preferred leaderships that may be on other brokers before they are moved
     /// back. Default 10.
     pub leader_imbalance_percent: u32,
-    /// Whether replicas are moved to new brokers automatically. Draining a broker works either way. Default
-    /// true.
+    /// Whether replicas and leaders move for disk space, racks and an even load. Drains and repairs work either way.
+    /// Default true.
     pub auto_balance: bool,
     /// Partitions of which a broker gets new replicas at the same time. Default 5.
     pub max_moves_per_broker: usize,
     /// Partitions that get new replicas at the same time in the whole cluster. Default 20.
     pub max_moves: usize,
+    /// The replicas of a broker that has been down for this long are rebuilt on others. Default 15 min; zero: never.
+    pub repair_after: Duration,
+    /// How long the load must be uneven before replicas move, unless the brokers have changed. Default 5 min.
+    pub rebalance_after: Duration,
+    /// How long the balancer keeps the replicas that a user has chosen. Default 30 min.
+    pub manual_assignment_hold: Duration,
+    /// A move without progress for this long gets another destination. Default 5 min.
+    pub stalled_move_after: Duration,
     /// How long a new controller may take to answer and to receive the Raft log. Default 45 s.
     pub catch_up: Duration,
     /// The length of a Raft tick. An election begins after 10 to 20 ticks without a leader. Default 100 ms.
@@ -153,6 +157,7 @@ pub struct ControllerConfig {
 impl ControllerConfig {
     /// The default settings, listening on a free port of the loopback address.
     pub fn new(node_id: NodeId, voters: Vec<Voter>, data_dir: PathBuf) -> ControllerConfig {
+        let balance = BalanceLimits::default();
         ControllerConfig {
             node_id,
             voters,
@@ -174,9 +179,13 @@ impl ControllerConfig {
             transactions_topic_replication_factor: TRANSACTIONS_TOPIC_REPLICATION_FACTOR,
             leader_balance_interval: LEADER_BALANCE_INTERVAL,
             leader_imbalance_percent: LEADER_IMBALANCE_PERCENT,
-            auto_balance: true,
-            max_moves_per_broker: MAX_MOVES_PER_BROKER,
-            max_moves: MAX_MOVES,
+            auto_balance: balance.automatic,
+            max_moves_per_broker: balance.max_moves_per_broker,
+            max_moves: balance.max_moves,
+            repair_after: balance.repair_after.unwrap_or_default(),
+            rebalance_after: balance.drift_after,
+            manual_assignment_hold: balance.rest,
+            stalled_move_after: balance.stalled_after,
             catch_up: CATCH_UP,
             raft_tick: Duration::from_millis(100),
             tls: None,
@@ -225,7 +234,23 @@ impl ControllerConfig {
         if self.max_moves == 0 || self.max_moves_per_broker == 0 {
             return wrong("at least one partition must be allowed to move at a time".to_owned());
         }
+        if self.stalled_move_after.is_zero() {
+            return wrong("the time after which a move counts as stalled must be longer than 0".to_owned());
+        }
         Ok(())
+    }
+
+    /// The planner's settings.
+    pub(crate) fn balance_limits(&self) -> BalanceLimits {
+        BalanceLimits {
+            max_moves: self.max_moves,
+            max_moves_per_broker: self.max_moves_per_broker,
+            automatic: self.auto_balance,
+            repair_after: Some(self.repair_after).filter(|after| !after.is_zero()),
+            drift_after: self.rebalance_after,
+            rest: self.manual_assignment_hold,
+            stalled_after: self.stalled_move_after,
+        }
     }
 
     /// The voters with which the Raft group is founded. Empty for a controller that joins.
@@ -280,6 +305,7 @@ mod tests {
             ControllerConfig { offsets_topic_replication_factor: -1, ..config(&[], false) },
             ControllerConfig { transactions_topic_partitions: 0, ..config(&[], false) },
             ControllerConfig { transactions_topic_replication_factor: 33, ..config(&[], false) },
+            ControllerConfig { stalled_move_after: Duration::ZERO, ..config(&[], false) },
             ControllerConfig { coordinator_session: Duration::ZERO, ..config(&[], false) },
         ] {
             assert!(matches!(bad.check(), Err(StartError::Config(_))), "{bad:?}");

@@ -4,12 +4,12 @@ use crate::process_kind::Coordinators;
 use crate::quorum::{Quorum, no_leader};
 use crate::session_stream::HeartbeatHandler;
 use crate::session_tracker::SessionTracker;
-use thalweg_core::metadata::command::CoordinatorRef;
-use thalweg_core::metadata::{Command, CoordinatorRegistration, MetadataImage};
-use thalweg_core::{CoordinatorEpoch, CoordinatorId, ErrorCode, Retriable};
+use thalweg_metadata::command::CoordinatorRef;
+use thalweg_metadata::{Command, CoordinatorRegistration, MetadataImage};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::{CoordinatorSessionRequest, CoordinatorSessionResponse};
 use thalweg_runtime::SystemClock;
+use thalweg_types::{CoordinatorEpoch, CoordinatorId, ErrorCode, Retriable};
 
 /// Handles coordinators' heartbeats.
 #[derive(Clone)]
@@ -118,8 +118,7 @@ impl HeartbeatHandler for CoordinatorHeartbeats {
     async fn after_shutdown(&self, heartbeat: CoordinatorSessionRequest, answer: CoordinatorSessionResponse) {
         let (id, epoch) = CoordinatorHeartbeats::sender(&heartbeat);
         let command = Command::UnregisterCoordinator(CoordinatorRef { id, epoch });
-        let level = self.quorum().published().image().feature_level();
-        if !answer.may_shutdown || command.check_level(level).is_err() {
+        if !answer.may_shutdown {
             return;
         }
         match self.quorum().propose(&command).await {

@@ -2,9 +2,9 @@
 
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use thalweg_core::NodeId;
-use thalweg_core::metadata::election_count::Elections;
+use thalweg_metadata::election_count::Elections;
 use thalweg_runtime::observe::Histogram;
+use thalweg_types::NodeId;
 
 /// Counts events since the controller started, without locks.
 #[derive(Debug, Default)]
@@ -20,6 +20,8 @@ pub struct Counters {
     pub commits: Histogram,
     /// Time to apply a command.
     pub applies: Histogram,
+    /// Time to compute one plan of the balancer.
+    pub plans: Histogram,
 }
 
 impl Counters {

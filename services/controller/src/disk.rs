@@ -6,9 +6,9 @@ use parking_lot::Mutex;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::ErrorCode;
-use thalweg_core::metadata::Command;
+use thalweg_metadata::Command;
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
 use tokio::time::Instant;
 
 /// Bytes that must be available for commands that make the metadata larger, on a large disk.
@@ -104,8 +104,8 @@ fn grows_metadata(command: &Command) -> bool {
 mod tests {
     use super::*;
     use std::sync::atomic::{AtomicU64, Ordering};
-    use thalweg_core::metadata::command::{BrokerRef, CreatePartitions, DeleteTopic, TopicRef};
-    use thalweg_core::{BrokerEpoch, BrokerId, TopicName};
+    use thalweg_metadata::command::{BrokerRef, CreatePartitions, DeleteTopic, TopicRef};
+    use thalweg_types::{BrokerEpoch, BrokerId, TopicName};
 
     fn name() -> TopicName {
         TopicName::new("t").unwrap()

@@ -2,11 +2,11 @@
 
 use std::io;
 use std::path::PathBuf;
-use thalweg_core::ClusterId;
 use thalweg_raft::{RaftFailure, StoreError};
 use thalweg_runtime::net::BindError;
 use thalweg_runtime::server::BuildError;
 use thalweg_runtime::supervisor::SupervisorError;
+use thalweg_types::ClusterId;
 
 /// Why a controller did not start.
 #[derive(Debug, thiserror::Error)]

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
-use thalweg_core::MetadataVersion;
+use thalweg_types::MetadataVersion;
 use tokio::sync::watch;
 
 /// Maximum number of commands that are kept.

@@ -7,12 +7,12 @@
 use crate::quorum::Quorum;
 use crate::router::{Route, Router};
 use std::time::Duration;
-use thalweg_core::NodeId;
-use thalweg_core::metadata::Position;
+use thalweg_metadata::Position;
 use thalweg_proto::internal::v1::controller_service_client::ControllerServiceClient;
 use thalweg_proto::internal::v1::{DescribeQuorumRequest, LeadershipEnd};
 use thalweg_raft::RaftStatus;
 use thalweg_runtime::Shutdown;
+use thalweg_types::NodeId;
 use tonic::{Request, Status};
 
 /// Pause before a leader is asked again.

@@ -9,16 +9,18 @@
 //!                        RaftService, other controllers                                  │
 //!   brokers ◀── WatchImage: a snapshot, then the committed commands ◀───────────────────┘
 //! ```
-//! The leading controller also runs the duties: it fences brokers and coordinators, moves replicas and
-//! leaders, creates the internal topics, and records the controllers' addresses.
+//! The leading controller also runs the background tasks: it fences brokers and coordinators, moves replicas
+//! and leaders, creates the internal topics, and records the controllers' addresses.
 #![forbid(unsafe_code)]
 
+mod add_replicas;
+mod background;
+mod balancer;
 mod broker_heartbeats;
 mod config;
 mod coordinator_heartbeats;
 mod counters;
 mod disk;
-mod duties;
 mod error;
 mod feed;
 mod history;
@@ -39,6 +41,7 @@ mod session_tracker;
 mod sessions;
 mod state_machine;
 mod transport;
+mod unregister;
 
 pub use config::{
     BROKER_SESSION, COORDINATOR_SESSION, ControllerConfig, DEFAULT_PARTITIONS, DRAIN,
@@ -47,13 +50,13 @@ pub use config::{
 };
 pub use error::{ControllerError, StartError};
 pub use seams::{ControllerSeams, ControllerStore};
-pub use thalweg_raft::MemDisk;
 
+use background::BackgroundTasks;
+use background::internal_topics::{InternalTopic, TopicsOnDemand};
+use balancer::Balancer;
 use broker_heartbeats::BrokerHeartbeats;
 use coordinator_heartbeats::CoordinatorHeartbeats;
 use disk::Disk;
-use duties::Duties;
-use duties::internal_topics::{InternalTopic, TopicsOnDemand};
 use futures_util::future::BoxFuture;
 use metrics::ControllerSource;
 use peers::Peers;
@@ -70,14 +73,13 @@ use state_machine::{MetadataStateMachine, Published};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::metadata::Endpoint;
-use thalweg_core::{ClusterId, NodeId};
 use thalweg_proto::internal::v1::controller_service_server::ControllerServiceServer;
 use thalweg_proto::internal::v1::raft_service_server::RaftServiceServer;
 use thalweg_proto::v1::admin_service_server::AdminServiceServer;
 use thalweg_raft::{RaftConfig, RaftNode, RaftStatus, RaftStore};
 use thalweg_runtime::observe::Registry;
 use thalweg_runtime::{CallMetrics, GrpcServer, Shutdown, Supervisor, SystemClock, blocking};
+use thalweg_types::{ClusterId, Endpoint, NodeId};
 use tokio::sync::watch;
 use transport::{GrpcTransport, Links, Receiver};
 
@@ -92,6 +94,7 @@ pub struct Controller {
     listen: SocketAddr,
     node_id: NodeId,
     quorum: Quorum,
+    balancer: Arc<Balancer>,
     calls: CallMetrics,
     status: watch::Receiver<RaftStatus>,
     ready: watch::Receiver<bool>,
@@ -112,7 +115,7 @@ impl Controller {
         seams: ControllerSeams,
         shutdown: Shutdown,
     ) -> BoxFuture<'static, Result<Controller, StartError>> {
-        // The future is boxed, so that it is compiled in this crate and not in each caller (ADR 24).
+        // The future is boxed, so that it is compiled in this crate and not in each caller.
         Box::pin(Controller::start_inner(config, seams, shutdown))
     }
 
@@ -161,6 +164,8 @@ impl Controller {
         let (brokers, coordinators) =
             (SessionTracker::new(quorum.clone()), SessionTracker::new(quorum.clone()));
         let reports = Reports::default();
+        let balancer =
+            Balancer::new(Arc::clone(quorum.published()), reports.clone(), config.balance_limits());
         let voters = Voters::new(quorum.clone(), Arc::clone(&peers), config.catch_up, dialer);
         let features = Arc::new(Features::new(
             quorum.clone(),
@@ -184,16 +189,17 @@ impl Controller {
                 voters.clone(),
                 Arc::clone(&features),
                 recoveries.clone(),
+                Arc::clone(&balancer),
                 &config,
             )))
             .service(
                 ControllerServiceServer::new(
                     Internal::new(
                         router.clone(),
-                        BrokerHeartbeats::new(brokers.clone(), reports.clone()),
+                        BrokerHeartbeats::new(brokers.clone(), reports.clone(), Arc::clone(&balancer)),
                         CoordinatorHeartbeats::new(coordinators.clone()),
                         voters.clone(),
-                        features,
+                        Arc::clone(&features),
                         recoveries.clone(),
                         on_demand.clone(),
                         serving.clone(),
@@ -222,18 +228,20 @@ impl Controller {
             "history",
             history::check_metadata_history(quorum.clone(), router, shutdown.clone()),
         );
-        let duties = Duties::new(
+        let background = BackgroundTasks::new(
             quorum.clone(),
             peers,
             brokers,
             coordinators,
             reports,
+            Arc::clone(&balancer),
             voters,
+            features,
             recoveries,
             on_demand,
             config,
         );
-        supervisor.spawn_critical("leader duties", duties.run(shutdown.clone()));
+        supervisor.spawn_critical("background tasks", background.run(shutdown.clone()));
         supervisor.spawn("readiness", {
             let (quorum, shutdown) = (quorum.clone(), shutdown.clone());
             async move {
@@ -261,7 +269,16 @@ impl Controller {
             served
         });
         tracing::info!(node = %node_id, listen = %address, "controller serves");
-        Ok(Controller { supervisor, listen: address, node_id, quorum: observed, calls, status, ready })
+        Ok(Controller {
+            supervisor,
+            listen: address,
+            node_id,
+            quorum: observed,
+            balancer,
+            calls,
+            status,
+            ready,
+        })
     }
 
     /// The address at which services reach this controller.
@@ -271,7 +288,8 @@ impl Controller {
 
     /// Registers the metrics of the Raft group, the cluster and the calls.
     pub fn observe(&self, registry: &Registry) {
-        let source = Arc::new(ControllerSource(self.quorum.clone()));
+        let source =
+            Arc::new(ControllerSource { quorum: self.quorum.clone(), balancer: Arc::clone(&self.balancer) });
         registry.add("controller", self.node_id, source);
         registry.add("controller", self.node_id, self.calls.source("internal"));
     }

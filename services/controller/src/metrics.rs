@@ -1,13 +1,15 @@
 //! The metrics of a controller. The leading controller also reports the metrics of the cluster.
 
+use crate::balancer::Balancer;
 use crate::counters::Counters;
 use crate::quorum::Quorum;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use thalweg_core::NodeId;
-use thalweg_core::metadata::MetadataImage;
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::balance::Reason;
 use thalweg_raft::Role;
-use thalweg_runtime::observe::{Family, Samples, Source};
+use thalweg_runtime::observe::{Family, MetricSource, Samples};
+use thalweg_types::NodeId;
 use tokio::time::Instant;
 
 static ACTIVE: Family =
@@ -80,9 +82,34 @@ static AVAILABLE: Family = Family::gauge(
     "Bytes that can still be written where the metadata lies.",
     &[],
 );
+static STALLED: Family = Family::gauge(
+    "thalweg_controller_balancer_stalled",
+    "1 while the balancer cannot start or end a necessary move. Only the leading controller tells it.",
+    &[],
+);
+static PAUSED: Family = Family::gauge(
+    "thalweg_controller_balancer_paused",
+    "1 while a user has paused the balancer. Only the leading controller tells it.",
+    &[],
+);
+static MOVES: Family = Family::gauge(
+    "thalweg_controller_balancer_moves",
+    "Partitions whose replicas are being moved. Only the leading controller tells it.",
+    &[],
+);
+static STARTED: Family = Family::counter(
+    "thalweg_controller_balancer_moves_started_total",
+    "Moves of replicas or preferred leaders that the balancer has started in this controller.",
+    &["reason"],
+);
+static PLANS: Family = Family::histogram(
+    "thalweg_controller_balancer_plan_duration_seconds",
+    "How long the balancer took to compute a plan.",
+    &[],
+);
 
 /// The metrics of a controller.
-pub static FAMILIES: [&Family; 18] = [
+pub static FAMILIES: [&Family; 23] = [
     &ACTIVE,
     &TERM,
     &COMMIT,
@@ -101,29 +128,43 @@ pub static FAMILIES: [&Family; 18] = [
     &APPLIES,
     &QUEUE,
     &AVAILABLE,
+    &STALLED,
+    &PAUSED,
+    &MOVES,
+    &STARTED,
+    &PLANS,
 ];
 
-pub(crate) struct ControllerSource(pub(crate) Quorum);
+pub(crate) struct ControllerSource {
+    pub(crate) quorum: Quorum,
+    pub(crate) balancer: Arc<Balancer>,
+}
 
-impl Source for ControllerSource {
+impl MetricSource for ControllerSource {
     fn collect(&self, samples: &mut Samples<'_>) {
-        let status = self.0.status().borrow().clone();
+        let status = self.quorum.status().borrow().clone();
         let leads = status.role == Role::Leader && status.serving;
         samples.count(&ACTIVE, &[], leads.into());
         samples.count(&TERM, &[], status.term);
         samples.count(&COMMIT, &[], status.commit);
         samples.count(&APPLIED, &[], status.applied);
         samples.count(&VOTERS, &[], status.voters.len() as u64);
-        let queued = self.0.queued();
+        let queued = self.quorum.queued();
         samples.count(&QUEUE, &["requests"], queued.requests as u64);
         samples.count(&QUEUE, &["messages"], queued.messages as u64);
-        if let Some(bytes) = self.0.disk().available(Instant::now()) {
+        if let Some(bytes) = self.quorum.disk().available(Instant::now()) {
             samples.count(&AVAILABLE, &[], bytes);
         }
-        collect_counters(&self.0.published().counters, samples);
+        collect_counters(&self.quorum.published().counters, samples);
+        let started = self.balancer.started_moves();
+        // A series that began with the first move would hide that move from `increase`.
+        for reason in Reason::NAMES {
+            samples.count(&STARTED, &[reason], started.get(reason).copied().unwrap_or(0));
+        }
         if leads {
-            collect_voters(&self.0.published().counters, &status.voters, samples);
-            cluster(&self.0.published().image(), samples);
+            samples.count(&STALLED, &[], u64::from(!self.balancer.obstacles().is_empty()));
+            collect_voters(&self.quorum.published().counters, &status.voters, samples);
+            cluster(&self.quorum.published().image(), samples);
         }
     }
 }
@@ -141,6 +182,7 @@ fn collect_counters(counters: &Counters, samples: &mut Samples<'_>) {
     samples.count(&UNCLEAN, &[], counters.unclean.load(Ordering::Relaxed));
     samples.histogram(&COMMITS, &[], counters.commits.snapshot());
     samples.histogram(&APPLIES, &[], counters.applies.snapshot());
+    samples.histogram(&PLANS, &[], counters.plans.snapshot());
 }
 
 fn cluster(image: &Arc<MetadataImage>, samples: &mut Samples<'_>) {
@@ -153,6 +195,8 @@ fn cluster(image: &Arc<MetadataImage>, samples: &mut Samples<'_>) {
     samples.count(&TOPICS, &[], image.topics().len() as u64);
     samples.count(&PARTITIONS, &[], image.partition_count() as u64);
     samples.count(&OFFLINE, &[], image.counts().offline as u64);
+    samples.count(&PAUSED, &[], image.balancer().paused.into());
+    samples.count(&MOVES, &[], image.counts().reassigning as u64);
     samples.count(
         &UNSERVED,
         &[],

@@ -5,9 +5,9 @@ use crate::state_machine::Published;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_core::NodeId;
-use thalweg_core::metadata::limits::MAX_CONTROLLERS;
-use thalweg_core::metadata::{Endpoint, FeatureLevels};
+use thalweg_types::feature_level::FeatureLevels;
+use thalweg_types::limits::MAX_CONTROLLERS;
+use thalweg_types::{Endpoint, NodeId};
 use tokio::sync::watch;
 
 /// The addresses of the controllers, from three sources: the metadata, this controller's settings, and what
@@ -107,9 +107,7 @@ impl Peers {
         heard.streams = heard.streams.saturating_sub(1);
         // Keep levels that make the controller incompatible until it reports others. This does no harm and
         // shows operators the reason.
-        let keeps_out = |levels: FeatureLevels| {
-            levels == FeatureLevels::NOT_REPORTED || (level > 0 && !levels.contain(level))
-        };
+        let keeps_out = |levels: FeatureLevels| level > 0 && !levels.contain(level);
         if heard.streams == 0 {
             heard.levels = heard.levels.filter(|levels| keeps_out(*levels));
         }
@@ -189,9 +187,9 @@ mod tests {
         assert_eq!(peers.candidates(NodeId(2)), [at("b:1")]);
         assert_eq!(peers.endpoint(NodeId(3)), None);
         let ours = FeatureLevels::SUPPORTED;
-        peers.record_hello(NodeId(3), at("c:1"), false, FeatureLevels::NOT_REPORTED);
+        peers.record_hello(NodeId(3), at("c:1"), false, ours);
         let first = peers.record_hello(NodeId(2), at("b:2"), true, ours);
-        peers.record_hello(NodeId(1), at("nonsense:1"), true, FeatureLevels::NOT_REPORTED);
+        peers.record_hello(NodeId(1), at("nonsense:1"), true, ours);
         assert!(changes.has_changed().unwrap());
         changes.mark_unchanged();
         let second = peers.record_hello(NodeId(2), at("b:2"), true, ours);
@@ -202,7 +200,7 @@ mod tests {
         assert_eq!(peers.advertised(NodeId(3)), None, "it does not know its cluster yet");
         assert_eq!(peers.advertised(NodeId(1)), Some(at("a:1")));
         let levels = [1, 2, 3, 4].map(|id| peers.levels(NodeId(id)));
-        assert_eq!(levels, [Some(ours), Some(ours), Some(FeatureLevels::NOT_REPORTED), None]);
+        assert_eq!(levels, [Some(ours), Some(ours), None, None]);
         drop(first);
         assert_eq!(peers.levels(NodeId(2)), Some(ours), "another stream is open");
         assert!(peers.is_connected(NodeId(2)));

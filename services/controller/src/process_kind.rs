@@ -1,9 +1,9 @@
 //! Abstracts over brokers and coordinators: both register, send heartbeats and are fenced.
 
 use std::fmt::{Debug, Display};
-use thalweg_core::metadata::command::{BrokerRef, CoordinatorRef};
-use thalweg_core::metadata::{Command, MetadataImage};
-use thalweg_core::{BrokerEpoch, BrokerId, CoordinatorEpoch, CoordinatorId};
+use thalweg_metadata::command::{BrokerRef, CoordinatorRef};
+use thalweg_metadata::{Command, MetadataImage};
+use thalweg_types::{BrokerEpoch, BrokerId, CoordinatorEpoch, CoordinatorId};
 
 /// A kind of process that the leader fences when it stops sending heartbeats.
 pub trait ProcessKind: Sized + Send + Sync + 'static {

@@ -1,15 +1,15 @@
-//! Keeps the producer ids of this cluster apart from those of other clusters and histories (ADR 46).
+//! Keeps the producer ids of this cluster apart from those of other clusters and histories
+//! (design/writes.md).
 //!
 //! A producer can outlive its cluster. If another producer got the same id, a log would take the records of one
 //! for retries of the other's, and acknowledge them without writing them.
 
 use crate::quorum::Quorum;
 use std::ops::Range;
-use thalweg_core::metadata::Command;
-use thalweg_core::metadata::features::DISTINCT_PRODUCER_IDS_LEVEL;
-use thalweg_core::metadata::limits::FIRST_DISTINCT_PRODUCER_ID;
-use thalweg_core::planted::{Bug, planted};
+use thalweg_metadata::Command;
 use thalweg_proto::ApiError;
+use thalweg_types::limits::FIRST_DISTINCT_PRODUCER_ID;
+use thalweg_types::planted::{Bug, planted};
 
 /// Where the ids of a cluster begin. Clusters of older versions have the ids below.
 const FIRST_IDS: Range<i64> = FIRST_DISTINCT_PRODUCER_ID..1 << 50;
@@ -31,8 +31,7 @@ pub async fn skip_after_start(quorum: &Quorum) -> Result<(), ApiError> {
 }
 
 async fn skip(quorum: &Quorum, count: Range<i64>) -> Result<(), ApiError> {
-    let level = quorum.published().image().feature_level();
-    if level < DISTINCT_PRODUCER_IDS_LEVEL || planted(Bug::SameProducerIds) {
+    if planted(Bug::SameProducerIds) {
         return Ok(());
     }
     quorum.propose(&Command::SkipProducerIds(rand::random_range(count))).await.map(drop)

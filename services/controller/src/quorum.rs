@@ -5,10 +5,10 @@ use crate::disk::Disk;
 use crate::state_machine::Published;
 use bytes::Bytes;
 use std::sync::Arc;
-use thalweg_core::metadata::{Command, MetadataImage, Refusal, Response, codec, dry_run};
-use thalweg_core::{ErrorCode, MetadataVersion};
+use thalweg_metadata::{Command, MetadataImage, Response, codec, dry_run};
 use thalweg_proto::ApiError;
 use thalweg_raft::{Membership, MembershipChange, Progress, Queued, RaftError, RaftHandle, RaftStatus};
+use thalweg_types::{ErrorCode, MetadataVersion, Refusal};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -34,7 +34,7 @@ impl Quorum {
 
     /// Proposes a command and waits until it is applied. Returns the version of the image that contains it.
     ///
-    /// Errors: `STORAGE_ERROR` if the disk is nearly full, and `INCOMPATIBLE_FEATURE_LEVEL` if the level in
+    /// Errors: `STORAGE_ERROR` if the disk is nearly full, and `CONTROLLER_NOT_AVAILABLE` if the level in
     /// force does not have the command. In both cases the command does not reach the group.
     pub async fn propose(&self, command: &Command) -> ProposeResult {
         self.disk.check(command, Instant::now())?;
@@ -159,7 +159,7 @@ fn unavailable(error: &RaftError) -> ApiError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::{NodeId, Retriable};
+    use thalweg_types::{NodeId, Retriable};
 
     #[test]
     fn a_call_to_the_wrong_controller_is_retriable() {

@@ -2,7 +2,7 @@
 //! controller.
 //!
 //! ```text
-//!   a broker reports newer metadata         ─▶ the ISR of every partition is cleared
+//!   a broker reports newer metadata         ─▶ added partitions return, and the ISR of every partition is cleared
 //!   brokers report where their logs end     ─▶ once enough have: elect the replica that has every record
 //!   brokers report data that they set aside ─▶ at a user's request: restore the topic, or delete the data
 //!   brokers report saved access data        ─▶ once all have: restore the newest copy
@@ -17,23 +17,22 @@ mod report;
 use crate::config::PROPOSE_TIMEOUT;
 use crate::quorum::{Quorum, no_leader};
 use parking_lot::Mutex;
-use plan::{choose_leaders, plan_restore};
+use plan::{choose_leaders, plan_added_partitions, plan_restore};
 use report::{Report, SetAsideTopic};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::access::SET_ASIDE_ACCESS;
-use thalweg_core::metadata::command::{
+use thalweg_metadata::access::SET_ASIDE_ACCESS;
+use thalweg_metadata::command::{
     BeginRecovery, BrokerRef, ElectRecovered, Recovery, RefreshedConfig, RestoreTopic,
 };
-use thalweg_core::metadata::limits::MAX_PARTITION_CHANGES;
-use thalweg_core::metadata::shards::{DELAYED_TOPIC, SCHEMAS_TOPIC};
-use thalweg_core::metadata::{Command, MetadataImage, Response as Applied};
-use thalweg_core::{BrokerEpoch, BrokerId, ErrorCode, MetadataVersion, TopicId, TopicName, TopicPartition};
-use thalweg_proto::ApiError;
+use thalweg_metadata::{Command, MetadataImage, Response as Applied};
 use thalweg_proto::internal::v1 as wire;
-use thalweg_proto::v1;
+use thalweg_proto::{ApiError, v1};
+use thalweg_types::internal_topics::{DELAYED_TOPIC, SCHEMAS_TOPIC};
+use thalweg_types::limits::MAX_PARTITION_CHANGES;
+use thalweg_types::{BrokerEpoch, BrokerId, ErrorCode, MetadataVersion, TopicId, TopicName, TopicPartition};
 use tokio::time::{Instant, sleep};
 
 /// How long a new leader waits for reports before it answers that no data was set aside.
@@ -104,8 +103,7 @@ impl Recoveries {
     /// Stores a broker's report and does what has become possible with it: start a recovery, or elect
     /// leaders.
     ///
-    /// Errors: `CONTROLLER_NOT_AVAILABLE`, `BROKER_NOT_REGISTERED`, `STALE_BROKER_EPOCH`,
-    /// `INCOMPATIBLE_FEATURE_LEVEL`.
+    /// Errors: `CONTROLLER_NOT_AVAILABLE`, `BROKER_NOT_REGISTERED`, `STALE_BROKER_EPOCH`.
     pub async fn report(
         &self,
         mut request: wire::ReportDataRequest,
@@ -162,6 +160,11 @@ impl Recoveries {
         broker: BrokerId,
         outdated: wire::OutdatedMetadata,
     ) -> Result<MetadataVersion, ApiError> {
+        // These come first. With fewer partitions, keys would move and readers would miss records.
+        let image = self.quorum.published().image();
+        for topic in plan_added_partitions(&image, &outdated.added_partitions) {
+            self.propose_topic(topic).await?;
+        }
         let mut left = MAX_CONFIG_BYTES;
         let mut configs = Vec::new();
         for config in outdated.configs {
@@ -238,7 +241,7 @@ impl Recoveries {
 
     async fn propose_leaders(
         &self,
-        elected: Vec<thalweg_core::metadata::command::RecoveredPartition>,
+        elected: Vec<thalweg_metadata::command::RecoveredPartition>,
     ) -> Result<(MetadataVersion, Vec<TopicPartition>), ApiError> {
         let (mut version, mut all) = (MetadataVersion(0), Vec::new());
         for partitions in elected.chunks(MAX_PARTITION_CHANGES) {

@@ -3,11 +3,12 @@
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::limits::MAX_BROKERS;
-use thalweg_core::metadata::successors::{BrokerReport, BrokerReports};
-use thalweg_core::{BrokerEpoch, BrokerId};
+use std::time::Duration;
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::successors::{BrokerReport, BrokerReports};
 use thalweg_proto::internal::v1 as wire;
+use thalweg_types::limits::MAX_BROKERS;
+use thalweg_types::{BrokerEpoch, BrokerId};
 
 /// The latest report of each broker. It is not part of the metadata: a new leader has received all reports
 /// after one heartbeat interval.
@@ -23,10 +24,11 @@ impl Reports {
         let report = BrokerReport {
             has_full_disk: report.has_full_disk,
             unreachable: unreachable.copied().map(BrokerId).collect(),
+            stalled: Duration::from_millis(report.stalled_ms.into()),
         };
         let before = self.latest.lock().insert(id, (epoch, report.clone()));
         let before = before.map(|(_, before)| before).unwrap_or_default();
-        if before != report {
+        if before.has_full_disk != report.has_full_disk || before.unreachable != report.unreachable {
             tracing::info!(broker = %id, full_disk = report.has_full_disk, unreachable = ?report.unreachable, "a broker reports");
         }
     }
@@ -51,10 +53,10 @@ impl Reports {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::metadata::command::{BrokerRef, InitCluster, RegisterBroker};
-    use thalweg_core::metadata::image::FEATURE_LEVEL;
-    use thalweg_core::metadata::{Command, apply};
-    use thalweg_core::{ClusterId, MetadataVersion};
+    use thalweg_metadata::command::{BrokerRef, InitCluster, RegisterBroker};
+    use thalweg_metadata::{Command, apply};
+    use thalweg_types::feature_level::FEATURE_LEVEL;
+    use thalweg_types::{ClusterId, MetadataVersion};
 
     #[test]
     fn a_report_counts_only_for_the_current_registration() {

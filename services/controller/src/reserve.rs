@@ -12,8 +12,8 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::ClusterId;
 use thalweg_raft::{Identity, LogEntry, RaftStore, Snapshot, StoreError, Summary, WriteBatch};
+use thalweg_types::ClusterId;
 
 /// The name of the reserve file in the controller's folder.
 const FILE: &str = "reserve";

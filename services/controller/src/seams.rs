@@ -4,9 +4,10 @@ use crate::error::StartError;
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::Path;
-use thalweg_core::NodeId;
-use thalweg_raft::{Identity, MemDisk, MemStore, RaftStore, SledStore, StoreError};
+use std::sync::Arc;
+use thalweg_raft::{Identity, RaftStore, SledStore, StoreError};
 use thalweg_runtime::{Dialer, Incoming, ServerTls, bind};
+use thalweg_types::NodeId;
 use tokio::net::TcpListener;
 
 /// The folder of the Raft store in the controller's data folder.
@@ -17,15 +18,18 @@ const STORE_FOLDER: &str = "raft";
 pub enum ControllerStore {
     /// In `data_dir`.
     Disk,
-    /// In memory, for a simulation. The data outlives the controller.
-    Memory(MemDisk),
+    /// In a store that this function opens, for a simulation.
+    Custom(Arc<OpenStore>),
 }
+
+/// Opens the Raft store of a node.
+type OpenStore = dyn Fn(Identity) -> Result<Box<dyn RaftStore>, StoreError> + Send + Sync;
 
 impl fmt::Debug for ControllerStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             ControllerStore::Disk => "Disk",
-            ControllerStore::Memory(_) => "Memory",
+            ControllerStore::Custom(_) => "Custom",
         })
     }
 }
@@ -36,7 +40,7 @@ impl ControllerStore {
         let identity = Identity { cluster_id: None, node_id };
         Ok(match self {
             ControllerStore::Disk => Box::new(SledStore::open(&data_dir.join(STORE_FOLDER), identity)?),
-            ControllerStore::Memory(disk) => Box::new(MemStore::open(disk, identity)?),
+            ControllerStore::Custom(open) => open(identity)?,
         })
     }
 

@@ -5,9 +5,9 @@ use crate::process_kind::{Incarnation, ProcessKind};
 use crate::quorum::no_leader;
 use crate::session_tracker::SessionTracker;
 use futures_util::stream::{self, BoxStream, StreamExt};
-use thalweg_core::{ErrorCode, MetadataVersion};
 use thalweg_proto::ApiError;
 use thalweg_runtime::Shutdown;
+use thalweg_types::{ErrorCode, MetadataVersion};
 use tokio::sync::{mpsc, watch};
 use tonic::{Status, Streaming};
 

@@ -6,21 +6,21 @@ use crate::sessions::{SessionTimeouts, Sessions};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_core::metadata::FeatureLevels;
 use thalweg_proto::ApiError;
 use thalweg_proto::features::levels;
 use thalweg_proto::internal::v1 as internal;
+use thalweg_types::feature_level::FeatureLevels;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// The feature levels that each process supports.
 type Levels<K> = BTreeMap<<K as ProcessKind>::Id, (<K as ProcessKind>::Epoch, FeatureLevels)>;
 
-/// The sessions of one kind of process. Shared by the heartbeat handlers and the duty that fences.
+/// The sessions of one kind of process. Shared by the heartbeat handlers and the task that fences.
 pub struct SessionTracker<K: ProcessKind> {
     quorum: Quorum,
     sessions: Arc<Mutex<Sessions<K>>>,
-    /// Notified when a stream breaks, so that the fencing duty waits for the end of the grace period.
+    /// Notified when a stream breaks, so that the fencing task waits for the end of the grace period.
     broke: Arc<Notify>,
     /// The supported feature levels. Only registered processes are stored, so that their number is bounded.
     levels: Arc<Mutex<Levels<K>>>,

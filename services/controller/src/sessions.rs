@@ -127,7 +127,7 @@ impl<K: ProcessKind> Sessions<K> {
 mod tests {
     use super::*;
     use crate::process_kind::Brokers;
-    use thalweg_core::{BrokerEpoch, BrokerId};
+    use thalweg_types::{BrokerEpoch, BrokerId};
 
     const TIMEOUTS: SessionTimeouts =
         SessionTimeouts { session: Duration::from_secs(9), grace: Duration::from_millis(500) };

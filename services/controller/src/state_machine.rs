@@ -5,11 +5,11 @@ use crate::feed::Feed;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use std::sync::{Arc, OnceLock};
-use thalweg_core::metadata::command::BeginLeadership;
-use thalweg_core::metadata::election_count::elections;
-use thalweg_core::metadata::{Command, LeadershipId, MetadataImage, Refusal, Response, apply, codec};
-use thalweg_core::{ClusterId, ErrorCode, MetadataVersion};
+use thalweg_metadata::command::BeginLeadership;
+use thalweg_metadata::election_count::elections;
+use thalweg_metadata::{Command, LeadershipId, MetadataImage, Response, apply, codec};
 use thalweg_raft::{ApplyError, RestoreError, Role, SnapshotParts, StateMachine};
+use thalweg_types::{ClusterId, ErrorCode, MetadataVersion, Refusal};
 use tokio::time::Instant;
 
 /// The published state. Everything except the Raft node reads it.

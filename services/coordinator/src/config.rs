@@ -1,14 +1,21 @@
 //! The settings of a coordinator. Read once in `main` and passed by value.
 
-use crate::config_error::ConfigError;
-use crate::shard::GroupConfig;
-use crate::transactions::TransactionConfig;
+mod error;
+mod groups;
+mod transactions;
+
+pub use error::ConfigError;
+pub use groups::GroupConfig;
+pub use transactions::TransactionConfig;
+
+pub(crate) use transactions::DEFAULT_TIMEOUT;
+
 use std::net::SocketAddr;
 use std::time::Duration;
-use thalweg_core::backoff::Backoff;
-use thalweg_core::{ClusterId, CoordinatorId};
 use thalweg_runtime::config::HostPort;
 use thalweg_runtime::{ServerConfig, ServerTls};
+use thalweg_types::backoff::Backoff;
+use thalweg_types::{ClusterId, CoordinatorId};
 
 /// All settings of a coordinator.
 #[derive(Debug, Clone)]
@@ -83,7 +90,7 @@ impl CoordinatorConfig {
 
 /// Maximum size in bytes of a message from a broker.
 pub const DEFAULT_MAX_REQUEST_BYTES: usize = 16 * 1024 * 1024;
-/// Maximum number of bytes of calls that are not answered yet, over all brokers.
+/// Maximum number of bytes of calls without a response, over all brokers.
 pub const DEFAULT_IN_FLIGHT_BYTES: usize = 256 * 1024 * 1024;
 /// Number of shards that are loaded at the same time.
 pub const DEFAULT_LOADS_AT_ONCE: usize = 16;
@@ -92,7 +99,7 @@ pub const DEFAULT_LOAD_FETCH_BYTES: usize = 2 * 1024 * 1024;
 
 /// Maximum number of bytes of calls that wait while their shard is loaded, for each shard.
 pub const DEFAULT_EARLY_BYTES: usize = 16 * 1024 * 1024;
-/// Maximum number of bytes of records and answers that wait while a shard's log accepts no writes, for each
+/// Maximum number of bytes of records and responses that wait while a shard's log accepts no writes, for each
 /// shard.
 pub const DEFAULT_BACKLOG_BYTES: usize = 32 * 1024 * 1024;
 
@@ -101,7 +108,7 @@ pub const DEFAULT_BACKLOG_BYTES: usize = 32 * 1024 * 1024;
 pub struct CoordinatorLimits {
     /// Maximum size in bytes of a message from a broker. Default 16 MiB.
     pub max_request_bytes: usize,
-    /// Maximum number of bytes of calls that are not answered yet, over all brokers. Beyond it, the brokers'
+    /// Maximum number of bytes of calls without a response, over all brokers. Beyond it, the brokers'
     /// streams are not read. Must be at least twice `max_request_bytes`. Default 256 MiB.
     pub in_flight_bytes: usize,
     /// Number of shards that are loaded at the same time. Each load holds up to four reads in memory. Default
@@ -112,7 +119,7 @@ pub struct CoordinatorLimits {
     /// Maximum number of bytes of calls that wait while their shard is loaded, for each shard. Further calls
     /// are refused at once with COORDINATOR_NOT_AVAILABLE. Default 16 MiB.
     pub early_bytes: usize,
-    /// Approximate maximum number of bytes of records and answers that wait while a shard's log accepts no
+    /// Approximate maximum number of bytes of records and responses that wait while a shard's log accepts no
     /// writes, for each shard. Beyond it, calls that need a write are refused with COORDINATOR_NOT_AVAILABLE.
     /// Default 32 MiB.
     pub backlog_bytes: usize,
@@ -166,8 +173,8 @@ pub const DEFAULT_MARKER: Duration = Duration::from_secs(3600);
 pub struct CoordinatorIntervals {
     /// Interval between two heartbeats. Default 1 s.
     pub heartbeat: Duration,
-    /// Timeout for the answer to a heartbeat. Afterwards another controller is tried. Default 2 s.
-    pub heartbeat_answer: Duration,
+    /// Timeout for the response to a heartbeat. Afterwards another controller is tried. Default 2 s.
+    pub heartbeat_timeout: Duration,
     /// The session timeout that the controllers use for coordinators. After it they give the shards to
     /// others. Default 6 s.
     pub session: Duration,
@@ -201,7 +208,7 @@ impl Default for CoordinatorIntervals {
     fn default() -> CoordinatorIntervals {
         CoordinatorIntervals {
             heartbeat: Duration::from_secs(1),
-            heartbeat_answer: Duration::from_secs(2),
+            heartbeat_timeout: Duration::from_secs(2),
             session: Duration::from_secs(6),
             controller_call: Duration::from_secs(5),
             retry_first: Duration::from_millis(50),

@@ -3,10 +3,10 @@
 use parking_lot::Mutex;
 use std::collections::HashSet;
 use std::time::Duration;
-use thalweg_core::access::{Operation, Reader, Resource};
-use thalweg_core::group::GroupId;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::queue::CopyOrder;
+use thalweg_metadata::MetadataImage;
+use thalweg_queue_rules::CopyOrder;
+use thalweg_types::access::{Operation, Reader, Resource};
+use thalweg_types::group::GroupId;
 use tokio::time::Instant;
 
 /// A queue repeats a refused copy all the time. In this time, it gets one line in the audit log.

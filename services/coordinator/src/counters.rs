@@ -1,9 +1,17 @@
 //! Counts rebalances, removed members, refused calls and load times, for the metrics.
 
-use crate::shard::Counts;
 use std::sync::atomic::{AtomicU64, Ordering};
-use thalweg_core::ErrorCode;
 use thalweg_runtime::observe::Histogram;
+use thalweg_types::ErrorCode;
+
+/// Counts of events in groups.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct GroupCounts {
+    /// Computed assignments.
+    pub rebalances: u64,
+    /// Members that were removed because their session or their time to release partitions has expired.
+    pub expired_members: u64,
+}
 
 /// Counts events since the coordinator started, without locks.
 #[derive(Debug, Default)]
@@ -20,8 +28,8 @@ pub struct Counters {
 
 impl Counters {
     /// Adds the counts of a shard.
-    pub fn count(&self, counts: Counts) {
-        if counts != Counts::default() {
+    pub fn count(&self, counts: GroupCounts) {
+        if counts != GroupCounts::default() {
             self.rebalances.fetch_add(counts.rebalances, Ordering::Relaxed);
             self.expired.fetch_add(counts.expired_members, Ordering::Relaxed);
         }

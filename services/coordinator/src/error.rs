@@ -1,14 +1,14 @@
 //! Why a coordinator did not start, or why it stopped.
 
-use crate::config_error::ConfigError;
+use crate::config::ConfigError;
 use crate::membership::RegisterError;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::{ClusterId, ErrorCode};
 use thalweg_proto::ApiError;
 use thalweg_runtime::SupervisorError;
 use thalweg_runtime::net::BindError;
 use thalweg_runtime::server::BuildError;
+use thalweg_types::{ClusterId, ErrorCode};
 
 /// Why a coordinator did not start. A retry only helps if the controllers could not be reached.
 #[derive(Debug, thiserror::Error)]

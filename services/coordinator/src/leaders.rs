@@ -4,10 +4,10 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use thalweg_client::controllers::MetadataStore;
-use thalweg_core::{BrokerId, ErrorCode, PartitionId, TopicName, TopicPartition};
+use thalweg_controller_client::MetadataStore;
 use thalweg_proto::ApiError;
 use thalweg_runtime::Dialer;
+use thalweg_types::{BrokerId, ErrorCode, PartitionId, TopicName, TopicPartition};
 use tonic::transport::Channel;
 
 /// Number of shards whose own streams share a connection. Must be less than the number of calls that a broker

@@ -7,11 +7,10 @@ use crate::serving::{Groups, HostedShard, LeasedShard, serve};
 use crate::transactions::TransactionShard;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::shards::{SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
-use thalweg_core::metadata::{MetadataImage, ShardLease};
-use thalweg_core::{CoordinatorEpoch, CoordinatorId, TopicPartition};
+use thalweg_metadata::{MetadataImage, ShardLease};
 use thalweg_runtime::Shutdown;
+use thalweg_types::internal_topics::{OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
+use thalweg_types::{CoordinatorEpoch, CoordinatorId, TopicPartition};
 use tokio::task::{JoinError, JoinSet};
 
 /// A shard with a running task.
@@ -44,7 +43,7 @@ pub async fn follow_leases(node: Arc<Node>) -> Result<(), JoinError> {
             () = node.shutdown.triggered() => break,
         }
     }
-    // Open calls are answered with the new owner's address.
+    // Open calls get responses with the new owner's address.
     running.values().for_each(|running| running.lease_over.trigger());
     let all = async {
         while let Some(ended) = tasks.join_next().await {

@@ -10,22 +10,27 @@
 //!                       leaders (internal ports of the brokers) ◄── markers (ends of transactions)
 //!   controllers ◄─ membership (registration, heartbeats)     controllers ─image─► leases (starts, stops tasks)
 //! ```
+//! No two top-level modules import each other. `config` and the pure state machines are at the bottom. `node`
+//! holds the parts that all tasks share, and the tasks are above it.
 #![forbid(unsafe_code)]
 
 mod budget;
 pub mod config;
-mod config_error;
+mod copy_rights;
 mod counters;
 mod error;
 mod exchange;
 mod lag;
+mod lag_monitor;
 mod leaders;
 mod leases;
+mod machine;
 mod mailboxes;
 mod markers;
 mod membership;
 pub mod metrics;
 mod node;
+mod queue_messages;
 mod queues;
 mod reply_queue;
 mod schemas;
@@ -35,13 +40,13 @@ pub mod shard;
 mod start;
 pub mod transactions;
 mod usage;
+mod writer;
 
-pub use config::{CoordinatorConfig, CoordinatorIntervals, CoordinatorLimits};
-pub use config_error::ConfigError;
+pub use config::{
+    ConfigError, CoordinatorConfig, CoordinatorIntervals, CoordinatorLimits, GroupConfig, TransactionConfig,
+};
 pub use error::{CoordinatorError, ServeError, StartError};
 pub use lag::{GroupSize, KnownLag, LagSnapshot, PartitionLag};
 pub use membership::RegisterError;
 pub use seams::CoordinatorSeams;
-pub use shard::GroupConfig;
 pub use start::{Coordinator, CoordinatorHandle, serve};
-pub use transactions::TransactionConfig;

@@ -1,12 +1,12 @@
-//! [`ShardMachine`]: the interface between a shard and its task. Groups and transactions implement it.
+//! [`ShardMachine`]: the interface between a shard and its task. Groups, transactions and the schema
+//! log implement it.
 
 use crate::shard::{CallId, ClusterTopics, Now, WriteId};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::LeaseEpoch;
-use thalweg_core::group::records::RecordError;
-use thalweg_core::metadata::command::Refusal;
 use thalweg_proto::internal::v1::group_reply::Reply;
+use thalweg_types::shard::RecordError;
+use thalweg_types::{LeaseEpoch, Refusal};
 
 /// An encoded record: key and value.
 pub type Encoded = (Vec<u8>, Option<Vec<u8>>);
@@ -14,18 +14,34 @@ pub type Encoded = (Vec<u8>, Option<Vec<u8>>);
 /// A call id and its reply.
 pub type CallResult = (CallId, Result<Reply, Refusal>);
 
-/// A request to a shard.
+/// A request to a shard. The shard's task uses these methods to bound its memory. Each depends only on the
+/// request, and not on the state of the shard.
 pub trait ShardRequest: std::fmt::Debug + Send + 'static {
-    /// The approximate size in bytes.
+    /// The approximate size in bytes. It counts against a limit while the request waits for the shard to load.
     fn bytes(&self) -> usize;
-    /// Whether the request causes a write, or waits for one.
+    /// Whether the request may cause a write, or wait for one. The task refuses such requests while the
+    /// shard's backlog is full.
     fn needs_write(&self) -> bool;
-    /// Whether the request stays in memory until it is answered.
+    /// Whether the request stays in memory until its reply is sent. If not, the task releases most of the
+    /// request's share of the call budget as soon as the shard has handled it.
     fn is_kept(&self) -> bool;
 }
 
 /// The state machine of one shard: pure code without network, log or clock. Its task feeds it, writes its
 /// records with acks=all, and sends its replies.
+///
+/// The task promises:
+/// - It calls [`replay`](Self::replay) for each record in the order of the log, then [`start`](Self::start)
+///   once, then [`topics_changed`](Self::topics_changed). Calls come only after that.
+/// - It writes records in the order in which it took them, and reports them as [`durable`](Self::durable) in
+///   that order.
+/// - It drops the machine when the lease ends or a write fails permanently, and fails the pending calls. So a
+///   machine never has to undo a change.
+///
+/// An implementation must:
+/// - return at most one reply for each call, and acknowledge a change only when it is durable;
+/// - order its records so that every prefix of the log is a valid state, because a write can be cut off;
+/// - never block.
 pub trait ShardMachine: Sized + Send + 'static {
     /// The requests to the shard.
     type Call: ShardRequest;
@@ -35,9 +51,10 @@ pub trait ShardMachine: Sized + Send + 'static {
     /// Whether large batches of records are compressed.
     const COMPRESSES: bool;
 
-    /// Applies one record of the log while the shard is loaded.
+    /// Applies one record of the log while the shard is loaded. Must accept lease markers, and the records of
+    /// all releases.
     ///
-    /// Errors: the record is damaged.
+    /// Errors: the record is damaged. The task then drops the machine, and loads a new one after a pause.
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), RecordError>;
     /// Starts the shard after it is loaded.
     fn start(&mut self, now: Now);

@@ -1,13 +1,14 @@
 //! The mailboxes of the shards that this coordinator loads or serves. Each shard's task takes its messages
-//! from one.
+//! from one. The task that sends markers has a mailbox too.
 
 use crate::reply_queue::Responder;
 use crate::shard::CallId;
+use crate::transactions::MarkerOrder;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use thalweg_core::{LeaseEpoch, PartitionId};
+use thalweg_types::{LeaseEpoch, PartitionId};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -20,7 +21,7 @@ pub struct Call<C> {
     pub what: C,
     /// Sends the reply.
     pub responder: Responder,
-    /// When the call must be answered. `None`: no deadline.
+    /// When the call must get its response. `None`: no deadline.
     pub until: Option<Instant>,
 }
 
@@ -31,7 +32,7 @@ pub enum Message<C> {
     Calls(Vec<Call<C>>),
     /// The callers of these calls are gone.
     Cancel(Vec<CallId>),
-    /// A notification from another part of this coordinator. Nobody waits for an answer.
+    /// A notification from another part of this coordinator. Nobody waits for a response.
     Notice(C),
 }
 
@@ -116,5 +117,23 @@ impl<C> Mailboxes<C> {
     /// The number of shards that are loaded and served.
     pub fn served(&self) -> usize {
         self.list_served().len()
+    }
+}
+
+/// The mailbox of the task that sends markers. The number of transactional ids bounds its orders.
+#[derive(Debug, Clone)]
+pub struct MarkerSender(mpsc::UnboundedSender<MarkerOrder>);
+
+impl MarkerSender {
+    /// The sender, and the receiving end for [`markers::run`](crate::markers::run).
+    pub fn new() -> (MarkerSender, mpsc::UnboundedReceiver<MarkerOrder>) {
+        let (orders, queued) = mpsc::unbounded_channel();
+        (MarkerSender(orders), queued)
+    }
+
+    /// Sends the markers until every partition has its own, or the shard's lease ends.
+    pub fn send(&self, order: MarkerOrder) {
+        // The receiver only ends with the coordinator.
+        let _ = self.0.send(order);
     }
 }

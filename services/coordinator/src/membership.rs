@@ -9,23 +9,20 @@
 use crate::config::CoordinatorIntervals;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_client::controllers::{
+use thalweg_controller_client::{
     ClusterClock, Controllers, MetadataStore, Registration, Session, SessionEvent, timed,
 };
-use thalweg_core::{CoordinatorEpoch, CoordinatorId, ErrorCode, MetadataVersion, Retriable};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::controller_service_client::ControllerServiceClient;
 use thalweg_runtime::Shutdown;
-use tokio::sync::{Notify, watch};
+use thalweg_types::{CoordinatorEpoch, CoordinatorId, ErrorCode, MetadataVersion, Retriable};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
 /// Interval between heartbeats while the coordinator waits for permission to stop.
 const STOPPING_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
-/// Minimum time between two incarnations of one process. The cause of a new incarnation may still exist, so
-/// do not retry too fast.
-const MIN_INCARNATION_TIME: Duration = Duration::from_secs(2);
 
 /// What a coordinator registers with.
 #[derive(Debug, Clone)]
@@ -64,9 +61,8 @@ pub struct Membership {
     pub stop: watch::Sender<bool>,
     /// Whether the cluster allows the coordinator to stop.
     pub may_shutdown: watch::Sender<bool>,
-    /// When the last heartbeat that a controller answered was sent.
+    /// When the last heartbeat that a controller acknowledged was sent.
     last_heartbeat: watch::Sender<Instant>,
-    new_incarnation: Notify,
 }
 
 impl Membership {
@@ -78,14 +74,7 @@ impl Membership {
             stop: watch::Sender::new(false),
             may_shutdown: watch::Sender::new(false),
             last_heartbeat: watch::Sender::new(Instant::now()),
-            new_incarnation: Notify::new(),
         }
-    }
-
-    /// Registers as a new process. All shards get new leases and are loaded again. Used when a shard's memory
-    /// may differ from its log and its lease cannot be renewed.
-    pub fn change_incarnation(&self) {
-        self.new_incarnation.notify_one();
     }
 
     /// Whether the session may have expired, so that other coordinators may have the shards.
@@ -109,8 +98,8 @@ pub async fn register(
         .run(controllers, may_retry, |mut client, limit| {
             let (request, sent) = (timed(who.request(), limit), Instant::now());
             async move {
-                let answer = client.register_coordinator(request).await?.into_inner();
-                Ok((answer.cluster_id.clone(), (answer, sent)))
+                let response = client.register_coordinator(request).await?.into_inner();
+                Ok((response.cluster_id.clone(), (response, sent)))
             }
         })
         .await
@@ -140,13 +129,11 @@ type HeartbeatSession = Session<internal::CoordinatorSessionRequest, internal::C
 /// How a session ended.
 enum SessionEnd {
     /// The stream broke, or the controller does not lead any more.
-    Broke { answered: bool },
+    Broke { got_response: bool },
     /// The cluster has fenced this incarnation.
     Fenced,
     /// The cluster does not know this epoch.
     Unknown,
-    /// This process wants to register as a new incarnation.
-    NewIncarnation,
 }
 
 /// Sends heartbeats and keeps the coordinator registered.
@@ -158,7 +145,6 @@ pub struct Heartbeats {
     intervals: CoordinatorIntervals,
     who: Identity,
     stop: watch::Receiver<bool>,
-    born: Instant,
     clock: Arc<ClusterClock>,
     is_clock_wrong: bool,
 }
@@ -174,17 +160,7 @@ impl Heartbeats {
         clock: Arc<ClusterClock>,
     ) -> Heartbeats {
         let stop = membership.stop.subscribe();
-        Heartbeats {
-            controllers,
-            metadata,
-            membership,
-            intervals,
-            who,
-            stop,
-            born: Instant::now(),
-            clock,
-            is_clock_wrong: false,
-        }
+        Heartbeats { controllers, metadata, membership, intervals, who, stop, clock, is_clock_wrong: false }
     }
 
     /// Sends heartbeats until the shutdown. Registers again if the cluster has fenced or removed the
@@ -204,14 +180,14 @@ impl Heartbeats {
                 Err(error) => self.classify(&error, false),
             };
             match ended {
-                SessionEnd::Broke { answered: true } => backoff.reset(),
-                SessionEnd::Broke { answered: false } => {}
+                SessionEnd::Broke { got_response: true } => backoff.reset(),
+                SessionEnd::Broke { got_response: false } => {}
                 SessionEnd::Fenced => self.register_again("the cluster fenced this coordinator").await?,
                 SessionEnd::Unknown => {
                     if self.is_replaced() {
                         return Err(RegisterError::Replaced(self.who.id));
                     }
-                    // The cluster allowed the coordinator to stop, but the answer was lost. The coordinator
+                    // The cluster allowed the coordinator to stop, but the response was lost. The coordinator
                     // has no shards any more.
                     if *self.stop.borrow() && self.is_forgotten() {
                         self.membership.may_shutdown.send_replace(true);
@@ -220,13 +196,6 @@ impl Heartbeats {
                     if self.is_forgotten() {
                         self.register_again("the cluster does not know this coordinator any more").await?;
                     }
-                }
-                SessionEnd::NewIncarnation => {
-                    // The same problem may come back at once, so limit the rate.
-                    tokio::time::sleep_until(self.born + MIN_INCARNATION_TIME).await;
-                    self.born = Instant::now();
-                    self.who.incarnation = rand::random();
-                    self.register_again("starting again").await?;
                 }
             }
             tokio::time::sleep(backoff.next_pause(rand::random())).await;
@@ -254,26 +223,25 @@ impl Heartbeats {
     }
 
     async fn run_session(&mut self, mut session: HeartbeatSession) -> SessionEnd {
-        let membership = Arc::clone(&self.membership);
         let (mut next, mut last_sent) = (Instant::now(), Instant::now());
         loop {
             let stopping = *self.stop.borrow_and_update();
             tokio::select! {
-                event = session.next(next, self.intervals.heartbeat_answer) => match event {
-                    Ok(SessionEvent::Answer { answer, sent, is_first }) => {
+                event = session.next(next, self.intervals.heartbeat_timeout) => match event {
+                    Ok(SessionEvent::Answer { answer: response, sent, is_first }) => {
                         if is_first {
                             tracing::debug!(coordinator = %self.who.id, controller = %session.controller, "session open");
                         }
                         if let Some(sent) = sent {
                             last_sent = sent;
-                            self.clock.heard(answer.controller_time_ms, sent);
+                            self.clock.heard(response.controller_time_ms, sent);
                             self.check_clock();
                         }
                         self.membership.last_heartbeat.send_replace(last_sent);
-                        if answer.fenced {
+                        if response.fenced {
                             return SessionEnd::Fenced;
                         }
-                        self.membership.may_shutdown.send_replace(answer.may_shutdown && stopping);
+                        self.membership.may_shutdown.send_replace(response.may_shutdown && stopping);
                         let pause = if stopping { STOPPING_HEARTBEAT_INTERVAL } else { self.intervals.heartbeat };
                         next = Instant::now() + pause;
                     }
@@ -281,7 +249,6 @@ impl Heartbeats {
                     Err(error) => return self.classify(&error, session.was_answered()),
                 },
                 Ok(()) = self.stop.changed(), if !stopping => session.beat(self.heartbeat()),
-                () = membership.new_incarnation.notified() => return SessionEnd::NewIncarnation,
             }
         }
     }
@@ -296,11 +263,11 @@ impl Heartbeats {
         self.is_clock_wrong = is_wrong;
     }
 
-    fn classify(&self, error: &ApiError, answered: bool) -> SessionEnd {
+    fn classify(&self, error: &ApiError, got_response: bool) -> SessionEnd {
         tracing::debug!(coordinator = %self.who.id, %error, "no session with the leading controller");
         match error.code {
             ErrorCode::StaleCoordinatorEpoch => SessionEnd::Unknown,
-            _ => SessionEnd::Broke { answered },
+            _ => SessionEnd::Broke { got_response },
         }
     }
 
@@ -326,7 +293,7 @@ impl Heartbeats {
         tracing::warn!(coordinator = %self.who.id, reason = why, "registering again");
         loop {
             match register(&self.controllers, &self.who, &self.membership, self.intervals.start).await {
-                // No controller answered for a long time. They will be back, so keep trying.
+                // No controller responded for a long time. They will be back, so keep trying.
                 Err(RegisterError::Refused(error)) if error.retriable() != Retriable::No => {
                     tracing::warn!(coordinator = %self.who.id, %error, "could not register again; retrying");
                 }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use thalweg_runtime::observe::{Family, Samples, Source};
+use thalweg_runtime::observe::{Family, MetricSource, Samples};
 
 /// Maximum number of series for groups and their topics: members, and the lag in each topic. A group that
 /// does not fit has no series.
@@ -76,6 +76,16 @@ static IN_FLIGHT_LIMIT: Family = Family::gauge(
     "Bytes of such calls beyond which no more is read.",
     &[],
 );
+static QUEUE_RANGES: Family = Family::gauge(
+    "thalweg_coordinator_queue_ranges",
+    "Ranges of records that the queues of this coordinator keep in memory.",
+    &[],
+);
+static QUEUE_RANGES_LIMIT: Family = Family::gauge(
+    "thalweg_coordinator_queue_ranges_limit",
+    "Ranges beyond which each partition of a queue takes in only a few records.",
+    &[],
+);
 
 static CLOCK: Family = Family::gauge(
     "thalweg_coordinator_clock_difference_seconds",
@@ -84,7 +94,7 @@ static CLOCK: Family = Family::gauge(
 );
 
 /// The metrics of a coordinator.
-pub static FAMILIES: [&Family; 29] = [
+pub static FAMILIES: [&Family; 31] = [
     &SHARDS,
     &GROUPS,
     &WITHOUT_SERIES,
@@ -97,6 +107,8 @@ pub static FAMILIES: [&Family; 29] = [
     &LOADS,
     &IN_FLIGHT,
     &IN_FLIGHT_LIMIT,
+    &QUEUE_RANGES,
+    &QUEUE_RANGES_LIMIT,
     &CLOCK,
     &queues::RECORDS,
     &queues::BACKLOG,
@@ -124,7 +136,7 @@ impl CoordinatorSource {
     }
 }
 
-impl Source for CoordinatorSource {
+impl MetricSource for CoordinatorSource {
     fn collect(&self, samples: &mut Samples<'_>) {
         let Some(node) = self.0.upgrade() else { return };
         let served = node.served_count();
@@ -134,6 +146,8 @@ impl Source for CoordinatorSource {
         let used = limit.saturating_sub(node.call_budget.available_permits());
         samples.count(&IN_FLIGHT, &[], (used * BUDGET_UNIT) as u64);
         samples.count(&IN_FLIGHT_LIMIT, &[], (limit * BUDGET_UNIT) as u64);
+        samples.count(&QUEUE_RANGES, &[], node.queue_budget.used() as u64);
+        samples.count(&QUEUE_RANGES_LIMIT, &[], node.queue_budget.limit() as u64);
         if let Some(difference) = node.clock.difference() {
             samples.number(&CLOCK, &[], difference.ahead_ms as f64 / 1000.0);
         }
@@ -194,16 +208,16 @@ fn collect(snapshot: &LagSnapshot, now: Duration, samples: &mut Samples<'_>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::counters::GroupCounts;
     use crate::lag::{GroupSize, KnownLag, PartitionLag};
-    use crate::shard::Counts;
-    use thalweg_core::ErrorCode;
-    use thalweg_core::group::GroupId;
-    use thalweg_core::{Offset, PartitionId, TopicName, TopicPartition};
     use thalweg_runtime::observe::{Gathered, Registry, Value};
+    use thalweg_types::ErrorCode;
+    use thalweg_types::group::GroupId;
+    use thalweg_types::{Offset, PartitionId, TopicName, TopicPartition};
 
     struct Of(LagSnapshot, Duration);
 
-    impl Source for Of {
+    impl MetricSource for Of {
         fn collect(&self, samples: &mut Samples<'_>) {
             collect(&self.0, self.1, samples);
         }
@@ -244,8 +258,8 @@ mod tests {
     #[test]
     fn the_counts_of_shards_are_added() {
         let counters = Counters::default();
-        counters.count(Counts { rebalances: 2, expired_members: 1 });
-        counters.count(Counts { rebalances: 1, expired_members: 0 });
+        counters.count(GroupCounts { rebalances: 2, expired_members: 1 });
+        counters.count(GroupCounts { rebalances: 1, expired_members: 0 });
         counters.refused(ErrorCode::Throttled);
         counters.refused(ErrorCode::UnknownMember);
         let counts =

@@ -2,27 +2,30 @@
 
 use crate::budget::{REPLIES_BYTES, units};
 use crate::config::CoordinatorConfig;
+use crate::copy_rights::CopyRights;
 use crate::counters::Counters;
 use crate::lag::extents::Lag;
 use crate::leaders::Leaders;
-use crate::mailboxes::{Mailboxes, Message};
-use crate::markers::MarkerSender;
+use crate::mailboxes::{Mailboxes, MarkerSender, Message};
 use crate::membership::Membership;
-use crate::queues::copy_rights::CopyRights;
-use crate::queues::orders::{MAX_BUSY_ORDERS, MAX_WAITING_SCANS};
-use crate::serving::AppendStreams;
-use crate::shard::{CallId, ClusterTopics, Now, ShardCall, ShardId};
+use crate::shard::{CallId, ClusterTopics, Now, QueueBudget, ShardCall, ShardId};
 use crate::transactions::{TransactionCall, TransactionMetrics};
+use crate::writer::AppendStreams;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use thalweg_client::controllers::{ClusterClock, Controllers, MetadataStore};
-use thalweg_client::trace::Tracing;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::{BrokerId, Moment};
+use thalweg_controller_client::{ClusterClock, Controllers, MetadataStore};
+use thalweg_metadata::MetadataImage;
 use thalweg_proto::internal::v1::SchemaLogCall;
 use thalweg_runtime::Shutdown;
+use thalweg_trace::Tracing;
+use thalweg_types::{BrokerId, Moment};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
+
+/// The most scans of queues that wait for records at the same time. A broker takes 65,536 calls on one connection.
+const MAX_WAITING_SCANS: usize = 50_000;
+/// The most other orders to one broker at the same time. Each makes it read megabytes.
+const MAX_BUSY_ORDERS: usize = 16;
 
 /// The parts of one coordinator.
 pub struct Node {
@@ -63,6 +66,8 @@ pub struct Node {
     /// The free part of the reply budget [`REPLIES_BYTES`], in the same
     /// units.
     pub reply_budget: Arc<Semaphore>,
+    /// Limits the ranges of all queues.
+    pub queue_budget: Arc<QueueBudget>,
     /// Limits the scans of queues that wait for records.
     pub waiting_scans: Semaphore,
     /// Checks the copies to dead-letter topics.
@@ -108,6 +113,7 @@ impl Node {
             transaction_metrics: TransactionMetrics::default(),
             counters: Counters::default(),
             calls: AtomicU64::new(1),
+            queue_budget: Arc::default(),
             waiting_scans: Semaphore::new(MAX_WAITING_SCANS),
             copy_rights: CopyRights::default(),
             busy_orders: std::array::from_fn(|_| Semaphore::new(MAX_BUSY_ORDERS)),

@@ -5,11 +5,10 @@ use crate::shard::{CallId, ShardId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use thalweg_core::ErrorCode;
-use thalweg_core::metadata::command::Refusal;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::GroupReply;
 use thalweg_proto::internal::v1::group_reply::Reply;
+use thalweg_types::{ErrorCode, Refusal};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tonic_prost::prost::Message;
 
@@ -25,10 +24,10 @@ const WAITING_CALL_BYTES: usize = 1024;
 
 /// Sends the reply to one call. Dropping it without a reply sends an error to the caller.
 #[derive(Debug)]
-pub struct Responder(Option<Target>);
+pub struct Responder(Option<ReplyDestination>);
 
 #[derive(Debug)]
-enum Target {
+enum ReplyDestination {
     Stream { queue: Arc<ReplyQueue>, id: u64, permits: Permits },
     Interceptor(oneshot::Sender<Intercepted>, Box<Responder>),
     Local(oneshot::Sender<Result<Reply, ApiError>>),
@@ -41,31 +40,35 @@ pub type Intercepted = (Result<Reply, ApiError>, Responder);
 #[derive(Debug)]
 struct Permits {
     call: OwnedSemaphorePermit,
-    answer: Vec<OwnedSemaphorePermit>,
+    response: Vec<OwnedSemaphorePermit>,
 }
 
 impl Responder {
     /// Replies to call `id` of a stream. `charge` is the call's part of the call budget.
     pub fn to_stream(queue: Arc<ReplyQueue>, id: u64, charge: OwnedSemaphorePermit) -> Responder {
-        Responder(Some(Target::Stream { queue, id, permits: Permits { call: charge, answer: Vec::new() } }))
+        Responder(Some(ReplyDestination::Stream {
+            queue,
+            id,
+            permits: Permits { call: charge, response: Vec::new() },
+        }))
     }
 
     /// Sends the reply to the returned receiver first. The receiver can change the reply and must then send
     /// it on.
     pub fn intercept(self) -> (Responder, oneshot::Receiver<Intercepted>) {
         let (sender, receiver) = oneshot::channel();
-        (Responder(Some(Target::Interceptor(sender, Box::new(self)))), receiver)
+        (Responder(Some(ReplyDestination::Interceptor(sender, Box::new(self)))), receiver)
     }
 
     /// Sends the reply to a receiver in this process.
     pub fn local() -> (Responder, oneshot::Receiver<Result<Reply, ApiError>>) {
         let (sender, receiver) = oneshot::channel();
-        (Responder(Some(Target::Local(sender))), receiver)
+        (Responder(Some(ReplyDestination::Local(sender))), receiver)
     }
 
     /// Gives back most of the call budget, because the request is no longer in memory.
     pub fn release_request(&mut self) {
-        if let Some(Target::Stream { permits, .. }) = &mut self.0 {
+        if let Some(ReplyDestination::Stream { permits, .. }) = &mut self.0 {
             let over = permits.call.num_permits().saturating_sub(units(WAITING_CALL_BYTES));
             drop(permits.call.split(over));
         }
@@ -76,10 +79,10 @@ impl Responder {
     /// Refusals: `INVALID_REQUEST` (the reply is too large), `THROTTLED`.
     pub fn reserve(&mut self, reply: &Reply, budget: &Arc<Semaphore>) -> Result<(), Refusal> {
         let permits = match &mut self.0 {
-            Some(Target::Stream { permits, .. }) => permits,
-            Some(Target::Interceptor(_, next)) => return next.reserve(reply, budget),
+            Some(ReplyDestination::Stream { permits, .. }) => permits,
+            Some(ReplyDestination::Interceptor(_, next)) => return next.reserve(reply, budget),
             // Calls from this process are made one at a time, so they need no budget.
-            Some(Target::Local(_)) | None => return Ok(()),
+            Some(ReplyDestination::Local(_)) | None => return Ok(()),
         };
         let bytes = reply.encoded_len();
         if bytes > MAX_REPLY_BYTES {
@@ -94,7 +97,7 @@ impl Responder {
             let message = "the coordinator holds as many bytes of answers as it may; retry after a pause";
             return Err(Refusal::new(ErrorCode::Throttled, message));
         };
-        permits.answer.push(more);
+        permits.response.push(more);
         Ok(())
     }
 
@@ -115,13 +118,13 @@ impl Drop for Responder {
     }
 }
 
-impl Target {
+impl ReplyDestination {
     fn send(self, reply: Result<Reply, ApiError>) {
         match self {
-            Target::Stream { queue, id, permits } => queue.push(id, reply, permits),
-            Target::Interceptor(sender, next) => drop(sender.send((reply, *next))),
+            ReplyDestination::Stream { queue, id, permits } => queue.push(id, reply, permits),
+            ReplyDestination::Interceptor(sender, next) => drop(sender.send((reply, *next))),
             // The caller may be gone.
-            Target::Local(sender) => drop(sender.send(reply)),
+            ReplyDestination::Local(sender) => drop(sender.send(reply)),
         }
     }
 }
@@ -129,12 +132,12 @@ impl Target {
 /// The open calls of one stream, and the replies that wait to be sent on it.
 #[derive(Debug, Default)]
 pub struct ReplyQueue {
-    state: Mutex<State>,
+    state: Mutex<ReplyQueueState>,
     changed: Notify,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct ReplyQueueState {
     calls: BTreeMap<u64, (ShardId, CallId)>,
     // With the size in bytes.
     replies: VecDeque<(GroupReply, usize, Permits)>,
@@ -147,7 +150,7 @@ impl ReplyQueue {
         self.state.lock().calls.insert(id, (shard, call));
     }
 
-    /// The shard and id of a call that is not answered yet.
+    /// The shard and id of a call without a response.
     pub fn find_call(&self, id: u64) -> Option<(ShardId, CallId)> {
         self.state.lock().calls.get(&id).copied()
     }
@@ -191,13 +194,13 @@ impl ReplyQueue {
         self.changed.notified().await;
     }
 
-    /// Whether all calls are answered and all replies are taken.
+    /// Whether all calls have their responses and all replies are taken.
     pub fn is_idle(&self) -> bool {
         let state = self.state.lock();
         state.calls.is_empty() && state.replies.is_empty()
     }
 
-    /// Closes the queue, because the stream is gone. Returns the calls that are not answered.
+    /// Closes the queue, because the stream is gone. Returns the calls without a response.
     pub fn close(&self) -> Vec<(ShardId, CallId)> {
         let mut state = self.state.lock();
         state.is_closed = true;
@@ -230,13 +233,13 @@ mod tests {
     async fn a_reply_counts_against_the_budget_until_it_is_sent() {
         let (calls, queue) = (Arc::new(Semaphore::new(8)), Arc::new(ReplyQueue::default()));
         let budget = Arc::new(Semaphore::new(1_000));
-        let answer = |id| Responder::to_stream(Arc::clone(&queue), id, charge(&calls, 1));
-        let (mut first, told) = answer(1).intercept();
+        let responder = |id| Responder::to_stream(Arc::clone(&queue), id, charge(&calls, 1));
+        let (mut first, told) = responder(1).intercept();
         let large = offsets(200_000);
         first.reserve(&large, &budget).unwrap();
         let left = budget.available_permits();
         assert!((100..300).contains(&left), "{left}");
-        let code = |reply: &Reply| answer(2).reserve(reply, &budget).map_err(|refusal| refusal.code);
+        let code = |reply: &Reply| responder(2).reserve(reply, &budget).map_err(|refusal| refusal.code);
         assert_eq!(code(&large), Err(ErrorCode::Throttled));
         assert_eq!(code(&offsets(MAX_REPLY_BYTES)), Err(ErrorCode::InvalidRequest));
         assert_eq!(code(&offsets(1)), Ok(()), "a small one is always told");
@@ -250,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_is_too_large_fails_alone() {
+    fn a_response_that_is_too_large_fails_alone() {
         let (budget, queue) = (Arc::new(Semaphore::new(8)), Arc::new(ReplyQueue::default()));
         Responder::to_stream(Arc::clone(&queue), 1, charge(&budget, 1)).send(Ok(offsets(MAX_REPLY_BYTES)));
         Responder::to_stream(Arc::clone(&queue), 2, charge(&budget, 1)).send(Ok(offsets(1)));
@@ -264,13 +267,13 @@ mod tests {
     #[test]
     fn a_waiting_call_keeps_little_of_the_budget() {
         let (budget, queue) = (Arc::new(Semaphore::new(1_000)), Arc::new(ReplyQueue::default()));
-        let mut answer = Responder::to_stream(Arc::clone(&queue), 1, charge(&budget, 1_000));
-        answer.release_request();
+        let mut responder = Responder::to_stream(Arc::clone(&queue), 1, charge(&budget, 1_000));
+        responder.release_request();
         let kept = super::units(WAITING_CALL_BYTES);
         assert_eq!(budget.available_permits(), 1_000 - kept);
-        answer.release_request();
+        responder.release_request();
         assert_eq!(budget.available_permits(), 1_000 - kept);
-        drop(answer);
+        drop(responder);
         queue.take();
         assert_eq!(budget.available_permits(), 1_000);
     }

@@ -1,24 +1,25 @@
 //! [`SchemaLog`]: the shard of `__schemas`. It puts the changes of the schema registry in order, and tells them to the
-//! brokers. The brokers have the registry's rules, so this shard does not read keys or values (ADR 51).
+//! brokers. The brokers have the registry's rules, so this shard does not read keys or values
+//! (design/schemas.md).
 
+use crate::machine::{CallResult, Encoded, ShardMachine, ShardRequest};
 use crate::mailboxes::Mailboxes;
 use crate::node::Node;
-use crate::serving::{CallResult, Encoded, HostedShard, ShardMachine, ShardRequest};
+use crate::serving::HostedShard;
 use crate::shard::{CallId, ClusterTopics, Now, WriteId};
 use crate::usage::ScarceLimit;
 use bytes::Bytes;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::group::decode_lease_marker;
-use thalweg_core::group::records::RecordError;
-use thalweg_core::metadata::shards::SCHEMAS_TOPIC;
-use thalweg_core::{LeaseEpoch, MetadataVersion, PartitionId};
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::{SchemaLogCall, SchemaLogPosition, SchemaLogReply, SchemaRecord};
+use thalweg_types::internal_topics::SCHEMAS_TOPIC;
+use thalweg_types::shard::{RecordError, decode_lease_marker};
+use thalweg_types::{LeaseEpoch, MetadataVersion, PartitionId};
 use tonic_prost::prost::Message;
 
-/// An answer ends with the record that reaches this many bytes.
+/// A response ends with the record that reaches this many bytes.
 const PAGE_BYTES: usize = 2 << 20;
 /// With more deleted keys than this, the shard forgets them, and all brokers read the whole state again.
 const MAX_DELETED: usize = 100_000;

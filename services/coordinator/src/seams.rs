@@ -5,8 +5,8 @@ use crate::error::StartError;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use thalweg_core::{Clock, Timestamp};
 use thalweg_runtime::{Dialer, Incoming, ServerTls, SystemClock, bind};
+use thalweg_types::{Clock, Timestamp};
 
 /// The clock and network of one coordinator. [`Coordinator::start`](crate::Coordinator::start) uses the
 /// machine's real ones.

@@ -11,7 +11,7 @@ use crate::exchange;
 use crate::lag::LagSnapshot;
 use crate::leaders::Leaders;
 use crate::leases::follow_leases;
-use crate::markers::MarkerSender;
+use crate::mailboxes::MarkerSender;
 use crate::membership::{Heartbeats, Identity, Membership, register};
 use crate::metrics::CoordinatorSource;
 use crate::node::Node;
@@ -20,10 +20,11 @@ use futures_util::future::BoxFuture;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use thalweg_client::controllers::{ClusterClock, Controllers, MetadataStore, Timing, watch_metadata};
-use thalweg_core::metadata::MetadataImage;
+use thalweg_controller_client::{ClusterClock, Controllers, MetadataStore, Timing, watch_metadata};
+use thalweg_metadata::MetadataImage;
 use thalweg_runtime::observe::Registry;
 use thalweg_runtime::{CallMetrics, Dialer, Shutdown, Supervisor};
+use thalweg_types::feature_level::MIN_SERVING_LEVEL;
 use tokio::time::Instant;
 
 /// How long the parts of a coordinator that failed to start may take to stop.
@@ -70,7 +71,7 @@ impl Coordinator {
         seams: CoordinatorSeams,
         shutdown: Shutdown,
     ) -> BoxFuture<'static, Result<CoordinatorHandle, StartError>> {
-        // The future is boxed, so that it is compiled in this crate and not in each caller (ADR 24).
+        // The future is boxed, so that it is compiled in this crate and not in each caller.
         Box::pin(Coordinator::start_inner(config, seams, shutdown))
     }
 
@@ -217,9 +218,10 @@ async fn start_with(
         }
     });
     let late = || StartError::NoMetadata { controllers: config.controllers.clone(), within: intervals.start };
-    let image = wait_for(&metadata, &shutdown, intervals.start, |image| image.cluster_id().is_some())
+    let can_serve = |image: &MetadataImage| image.feature_level() >= MIN_SERVING_LEVEL;
+    let image = wait_for(&metadata, &shutdown, intervals.start, can_serve)
         .await?
-        .ok_or_else(late)?;
+        .ok_or_else(|| metadata.level_too_low().map_or_else(late, StartError::UnsupportedLevel))?;
     let cluster_id = image.cluster_id().cloned().ok_or_else(late)?;
     if let Some(wanted) = config.cluster_id.as_ref().filter(|wanted| **wanted != cluster_id) {
         return Err(StartError::OtherCluster { found: cluster_id, wanted: wanted.clone() });
@@ -261,7 +263,7 @@ async fn start_with(
     supervisor.spawn_critical("heartbeats", beats.run(shutdown.clone()));
     supervisor.spawn_critical("leases", follow_leases(Arc::clone(&node)));
     supervisor.spawn_critical("markers", crate::markers::run(Arc::clone(&node), orders));
-    supervisor.spawn_critical("lag", crate::lag::update_snapshots(Arc::clone(&node)));
+    supervisor.spawn_critical("lag", crate::lag_monitor::update_snapshots(Arc::clone(&node)));
     wait_for(&metadata, &shutdown, intervals.start, |image| image.version() >= registered)
         .await?
         .ok_or_else(|| StartError::NoMetadata {
@@ -276,11 +278,11 @@ fn controllers(config: &CoordinatorConfig, dialer: Dialer) -> Result<Controllers
     let intervals = &config.intervals;
     let timing = Timing {
         call: intervals.controller_call,
-        session_answer: intervals.heartbeat_answer,
+        session_answer: intervals.heartbeat_timeout,
         backoff: intervals.backoff(),
     };
     let dial = move |address: &str| dialer.channel(address).map_err(|error| error.to_string());
-    let wrong = |problem| crate::config_error::ConfigError { setting: "controllers", problem };
+    let wrong = |problem| crate::config::ConfigError { setting: "controllers", problem };
     Ok(Controllers::new(&config.controllers, Arc::new(dial), timing).map_err(wrong)?)
 }
 

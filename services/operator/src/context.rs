@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::backoff::doubled;
+use thalweg_types::backoff::doubled;
 use tokio::time::{Instant, timeout};
 
 /// The field manager for server-side apply.

@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
-use thalweg_runtime::observe::{Family, Histogram, Samples, Source};
+use thalweg_runtime::observe::{Family, Histogram, MetricSource, Samples};
 
 /// The kinds of resources.
 const KINDS: [&str; 3] = ["Cluster", "Topic", "User"];
@@ -96,7 +96,7 @@ impl Metrics {
     }
 }
 
-impl Source for Metrics {
+impl MetricSource for Metrics {
     fn collect(&self, samples: &mut Samples<'_>) {
         samples.count(&LEADS, &[], self.leads.load(Ordering::Relaxed).into());
         for (kind, of) in KINDS.iter().zip(&self.kinds) {
@@ -129,7 +129,7 @@ mod tests {
         metrics.reconciled("Topic", "b", Outcome::Ready, took);
         metrics.forget("Topic", "b");
         let registry = Registry::new();
-        registry.add("operator", "o-1", Arc::clone(&metrics) as Arc<dyn Source>);
+        registry.add("operator", "o-1", Arc::clone(&metrics) as Arc<dyn MetricSource>);
         let gathered = registry.gather();
         let sum = |family: &Family, result: &str| -> f64 {
             let points = gathered[family.name].1.iter();

@@ -22,7 +22,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::{Tls, Token};
-use thalweg_runtime::observe::{Registry, Source};
+use thalweg_runtime::observe::{MetricSource, Registry};
 use thalweg_runtime::{Shutdown, Supervisor, SupervisorError};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -93,7 +93,7 @@ impl Kubernetes {
     /// Connects with a kubeconfig file. Without one, uses KUBECONFIG, `~/.kube/config`, or the service
     /// account of the pod.
     pub fn find(kubeconfig: Option<&Path>) -> BoxFuture<'_, Result<Kubernetes, OperatorError>> {
-        // The future is boxed, so that it is compiled in this crate and not in each caller (ADR 24).
+        // The future is boxed, so that it is compiled in this crate and not in each caller.
         Box::pin(Kubernetes::find_inner(kubeconfig))
     }
 
@@ -165,12 +165,12 @@ impl<C: Connect> Operator<C> {
 
     /// Registers the operator's metrics.
     pub fn observe(&self, registry: &Registry) {
-        registry.add("operator", &self.config.identity, Arc::clone(&self.metrics) as Arc<dyn Source>);
+        registry.add("operator", &self.config.identity, Arc::clone(&self.metrics) as Arc<dyn MetricSource>);
     }
 
     /// Runs until the shutdown.
     pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, Result<(), OperatorError>> {
-        // The future is boxed, so that it is compiled in this crate and not in each caller (ADR 24).
+        // The future is boxed, so that it is compiled in this crate and not in each caller.
         Box::pin(self.run_inner(shutdown))
     }
 

@@ -1,6 +1,6 @@
 //! [`StatusReason`]: why a resource is or is not as requested.
 
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 
 /// The reason and message of a condition.
 #[derive(Debug, Clone, PartialEq, Eq)]

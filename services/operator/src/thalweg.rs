@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::time::Duration;
 use thalweg_client::{Admin, Client, ClientConfig, ClientError, NewTopic, Tls, Token, proto};
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{AccessRule, Principal, Quota, ResourceType};
 use thalweg_proto::access::{operation_to_proto, quota_to_proto, resource_type_to_proto, rule_to_proto};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{AccessRule, Principal, Quota, ResourceType};
 
 /// Maximum number of clusters with an open connection. A further one replaces another.
 const MAX_LINKS: usize = 64;
@@ -45,9 +45,23 @@ pub struct BrokerView {
     pub draining: bool,
     /// The number of its replicas.
     pub replicas: u32,
-    /// How many of its replicas cannot be moved: every other broker already has the partition, or the
-    /// partition has no leader.
+    /// How many of its replicas cannot be moved: every other broker already has the partition, the
+    /// partition has no leader, or its topic is deleted and can still be undeleted.
     pub stuck: u32,
+    /// How many of its replicas cannot be moved, because no other broker has enough free disk space.
+    pub without_room: u32,
+}
+
+/// The data that a broker has set aside. A drain does not move it.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub enum SetAside {
+    /// The broker has none.
+    #[default]
+    Nothing,
+    /// The broker has some. Holds a sentence with the remedy.
+    Data(String),
+    /// The broker is down, so nobody knows.
+    Unknown,
 }
 
 /// The state of a cluster.
@@ -139,8 +153,12 @@ pub trait ClusterApi: Clone + Send + Sync + 'static {
     fn cluster(&self) -> impl Future<Output = Result<ClusterView, CallError>> + Send;
     /// The number of partitions that are moving.
     fn moving(&self) -> impl Future<Output = Result<usize, CallError>> + Send;
-    /// The largest replication factor of any topic, including internal topics. 0 without topics.
+    /// The largest replication factor of the users' topics; 0 without any. A drain lowers that of internal topics.
     fn largest_factor(&self) -> impl Future<Output = Result<i32, CallError>> + Send;
+    /// Why the replicas of a broker would not fit on the others. `None` if they fit.
+    fn drain_obstacle(&self, broker: i32) -> impl Future<Output = Result<Option<String>, CallError>> + Send;
+    /// Asks a broker for the data that it has set aside.
+    fn set_aside(&self, broker: i32) -> impl Future<Output = Result<SetAside, CallError>> + Send;
     /// Starts to move all replicas off a broker. With `cancel`, allows the broker to hold replicas again.
     /// Returns the number of replicas on the broker after the change.
     fn drain(&self, broker: i32, cancel: bool) -> impl Future<Output = Result<u32, CallError>> + Send;
@@ -273,7 +291,27 @@ impl ClusterApi for SdkLink {
 
     async fn largest_factor(&self) -> Result<i32, CallError> {
         let topics = self.admin.list_all_topics().await?;
-        Ok(topics.iter().map(|topic| topic.replication_factor).max().unwrap_or(0))
+        Ok(topics
+            .iter()
+            .filter(|topic| !topic.internal)
+            .map(|topic| topic.replication_factor)
+            .max()
+            .unwrap_or(0))
+    }
+
+    async fn drain_obstacle(&self, broker: i32) -> Result<Option<String>, CallError> {
+        let request = proto::DescribeBalancerRequest { check_drains: true, dry_run: false };
+        let loads = self.admin.describe_balancer(request).await?.brokers;
+        let load = loads.into_iter().find(|load| load.broker_id == broker);
+        Ok(load.map(|load| load.drain_obstacle).filter(|obstacle| !obstacle.is_empty()))
+    }
+
+    async fn set_aside(&self, broker: i32) -> Result<SetAside, CallError> {
+        Ok(match self.admin.set_aside_on_broker(broker).await?.as_deref() {
+            None => SetAside::Unknown,
+            Some([]) => SetAside::Nothing,
+            Some([first, ..]) => SetAside::Data(format!("{}; what helps: {}", first.message, first.remedy)),
+        })
     }
 
     async fn drain(&self, broker: i32, cancel: bool) -> Result<u32, CallError> {
@@ -323,7 +361,7 @@ impl ClusterApi for SdkLink {
         let (admin, name) = (&self.admin, user.to_string());
         let check = proto::CheckAccessRequest {
             principal: name.clone(),
-            operation: operation_to_proto(thalweg_core::access::Operation::Alter).into(),
+            operation: operation_to_proto(thalweg_types::access::Operation::Alter).into(),
             resource_type: resource_type_to_proto(ResourceType::Cluster).into(),
             ..Default::default()
         };
@@ -413,7 +451,11 @@ pub fn cluster_view(found: proto::DescribeClusterResponse) -> ClusterView {
         fenced: broker.fenced,
         draining: broker.draining,
         replicas: broker.replica_count,
-        stuck: broker.drain_nowhere_to_go.saturating_add(broker.drain_offline),
+        stuck: broker
+            .drain_nowhere_to_go
+            .saturating_add(broker.drain_offline)
+            .saturating_add(broker.drain_deleted),
+        without_room: broker.drain_no_room,
     };
     let backup = found.backup.unwrap_or_default();
     ClusterView {

@@ -1,7 +1,7 @@
 //! The `thalweg` program. Every service and every user command is a subcommand.
 //!
 //! This crate is compiled last, so it only starts the servers and calls the commands in the crates beside it
-//! (ADR 24). It is a library so that tests can build the same program under another name.
+//! (design/build.md). It is a library so that tests can build the same program under another name.
 #![forbid(unsafe_code)]
 
 mod commands;
@@ -15,13 +15,11 @@ use std::process::ExitCode;
 use thalweg_cli_admin as admin;
 use thalweg_cli_args::queues::QueueCommand;
 use thalweg_cli_args::records::start_flags;
-use thalweg_cli_common::CommandFuture;
 use thalweg_cli_common::error::CliError;
+use thalweg_cli_common::program::{self, traced};
 use thalweg_cli_parser::settings::{self, ParseError};
 use thalweg_cli_parser::{Cli, Command, completions, with_tip};
 use thalweg_cli_records as records;
-use thalweg_runtime::Telemetry;
-use thalweg_runtime::telemetry::ServiceInfo;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -43,23 +41,7 @@ pub fn main() -> ExitCode {
     {
         return error.report();
     }
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => {
-            eprintln!("error: the async runtime cannot start: {error}");
-            return ExitCode::from(1);
-        }
-    };
-    // Run on a worker thread. On the main thread, every message would need a wake-up from another thread.
-    let result = runtime.block_on(async { tokio::spawn(run(cli)).await });
-    let result =
-        result.unwrap_or_else(|died| Err(CliError::failed(format_args!("the command died: {died}"))));
-    // A blocking read of standard input cannot be cancelled: do not wait for that thread.
-    runtime.shutdown_background();
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => error.report(),
-    }
+    program::run(Box::pin(run(cli)))
 }
 
 async fn run(cli: Cli) -> Result<(), CliError> {
@@ -101,12 +83,4 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Quota(args) => admin::quota(&global, args).await,
         Command::Completions(args) => completions::run(&args),
     }
-}
-
-/// Runs a command and exports its spans, if the environment configures an exporter.
-async fn traced(service: &'static str, command: CommandFuture<'_>) -> Result<(), CliError> {
-    let telemetry = Telemetry::of_command(ServiceInfo { service, version: env!("CARGO_PKG_VERSION") });
-    let result = command.await;
-    telemetry.end().await;
-    result
 }

@@ -7,8 +7,8 @@ use clap::{Arg, Command, CommandFactory};
 use std::fmt::Write;
 use thalweg_cli_common::global::TLS_FILES;
 use thalweg_cli_parser::Cli;
-use thalweg_core::config::CATALOGUE;
 use thalweg_runtime::observe::{Family, PROCESS_FAMILIES, reference};
+use thalweg_types::config::CATALOGUE;
 
 /// The servers whose flags the page of settings lists.
 const SERVERS: [&str; 5] = ["dev", "controller", "broker", "coordinator", "operator"];
@@ -56,7 +56,7 @@ This page is generated from the code; do not edit it. You can set each option as
     }
     write!(page, "\n## Topics\n\n{}", topic_keys()).expect("writing to a string cannot fail");
     page += "\n## Queues\n\n| key | default | allowed | what it does |\n|---|---|---|---|\n";
-    for key in &thalweg_core::queue::settings::KEYS {
+    for key in &thalweg_types::queue::settings::KEYS {
         let default = if key.default.is_empty() { String::new() } else { format!("`{}`", key.default) };
         writeln!(page, "| `{}` | {default} | {} | {} |", key.name, cell(&key.allowed()), cell(key.doc))
             .expect("writing to a string cannot fail");

@@ -1,17 +1,17 @@
 //! Checks that every released command, flag, environment variable, topic setting and metric still exists.
 //! Programs, scripts, dashboards and configuration files of users depend on these names.
 //!
-//! `tests/released/names.txt` lists them. Lines are only ever added: `THALWEG_WRITE_DOCS=1 cargo test -p
-//! thalweg reference` adds the new names.
+//! `tests/released/names.txt` lists them. `THALWEG_WRITE_DOCS=1 cargo test -p thalweg reference` adds the new
+//! names. A line may only be deleted by hand, together with an upgrade step in the changelog.
 
 use clap::{Command, CommandFactory};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::Path;
 use thalweg_cli_parser::Cli;
-use thalweg_core::config::CATALOGUE;
 use thalweg_runtime::observe::{Family, PROCESS_FAMILIES};
 use thalweg_runtime::telemetry::settings::Settings;
+use thalweg_types::config::CATALOGUE;
 
 /// The names of this version, one line each.
 fn names() -> BTreeSet<String> {

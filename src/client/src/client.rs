@@ -11,8 +11,8 @@ use crate::{ClientConfig, ClientError, ConfigError, proto};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
-use thalweg_core::{ErrorCode, PartitionId};
 use thalweg_proto::ApiError;
+use thalweg_types::{ErrorCode, PartitionId};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout_at};
@@ -95,12 +95,15 @@ impl Client {
         connector: impl Connector,
     ) -> Result<Client, ClientError> {
         let channels = Channels::new(config.clone(), Arc::new(connector));
-        Client::open(config, channels).await
+        Client::open(Client::with_channels(config, channels)?).await
     }
 
     /// Makes a client for the same cluster that has its own connections and metadata.
     pub async fn fresh(&self) -> Result<Client, ClientError> {
-        Client::open(self.inner.config.clone(), self.inner.channels.fresh()).await
+        let client = Client::with_channels(self.inner.config.clone(), self.inner.channels.fresh())?;
+        // The brokers of the bootstrap list may have been replaced.
+        client.cache().copy_brokers(self.cache(), |endpoint| self.channels().reach(endpoint).has_answered());
+        Client::open(client).await
     }
 
     /// A client that has not called any broker yet.
@@ -139,9 +142,8 @@ impl Client {
         Ok(Client { inner: Arc::new(inner) })
     }
 
-    async fn open(config: ClientConfig, channels: Channels) -> Result<Client, ClientError> {
-        let limit = config.connect_timeout;
-        let client = Client::with_channels(config, channels)?;
+    async fn open(client: Client) -> Result<Client, ClientError> {
+        let limit = client.config().connect_timeout;
         let cluster = client
             .call_within(limit, |channel| async move {
                 let mut service =
@@ -149,6 +151,7 @@ impl Client {
                 service.describe_cluster(proto::DescribeClusterRequest {}).await
             })
             .await?;
+        client.channels().set_cluster(&cluster.cluster_id);
         let version = AnswerVersion { version: cluster.metadata_version, maybe_outdated: false };
         client.inner.metadata.set_brokers(&cluster.brokers, version);
         // Fails now, rather than at the first call that happens to go to such a broker.

@@ -93,10 +93,10 @@ pub enum Start {
     /// The end: the last stable offset for a reader of committed records, and otherwise the high watermark.
     Latest,
     /// This offset.
-    Offset(thalweg_core::Offset),
+    Offset(thalweg_types::Offset),
     /// The first record whose timestamp is this time or later. The end if there is no such record. A time that can
     /// only be meant as seconds is refused.
-    Timestamp(thalweg_core::Timestamp),
+    Timestamp(thalweg_types::Timestamp),
 }
 
 /// Which records a reader or consumer gets (`isolation.level`).

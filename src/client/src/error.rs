@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::{ErrorCode, Retriable};
 use thalweg_proto::ApiError;
+use thalweg_types::{ErrorCode, Retriable};
 use tonic::{Code, Status};
 
 /// Why a call failed. [`retriable`](Self::retriable) tells whether the same call may succeed later.
@@ -25,7 +25,7 @@ pub enum ClientError {
     },
     /// The call failed with a gRPC status that Thalweg's brokers do not send. Possible causes are a proxy, or
     /// a broker whose version lacks the call.
-    #[error("the call failed: {0}")]
+    #[error("the call failed: {}", describe(.0))]
     Transport(Arc<Status>),
     /// The time limit passed. Until then, brokers answered with retriable errors.
     #[error("not done within {after:.1?}; the last answer: {last}")]
@@ -127,4 +127,15 @@ pub(crate) fn describe(status: &Status) -> String {
         source = cause.source();
     }
     if text.is_empty() { status.code().to_string() } else { text }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_call_shows_the_message_of_its_status() {
+        let error = ClientError::Transport(Arc::new(Status::unavailable("Connection refused")));
+        assert_eq!(error.to_string(), "the call failed: Connection refused");
+    }
 }

@@ -99,8 +99,8 @@ mod client;
 mod client_parts;
 mod config;
 mod consumer;
-pub mod controllers;
 mod error;
+mod filtered_reader;
 mod login;
 mod metadata;
 mod net;
@@ -122,6 +122,7 @@ pub use consumer::{
     RecordHeader, TypedConsumer, TypedRecord,
 };
 pub use error::{ClientError, ConfigError};
+pub use filtered_reader::FilteredReader;
 pub use metadata::{PartitionMetadata, TopicMetadata};
 pub use net::{BoxedIo, Connector, Io, TcpConnector, Token, TokenError, check_credentials_to};
 pub use producer::{
@@ -134,17 +135,17 @@ pub use raw::{RawAck, RawProduceStream};
 pub use reader::{
     Chunk, ChunkRecords, ChunkTopic, OffsetReset, PartitionReader, ReadError, ReaderConfig, TopicChange,
 };
-pub use thalweg_core::batch::{Header, RecordView};
-pub use thalweg_core::compression::Compression;
-pub use thalweg_core::{
-    ErrorCode, LeaderEpoch, Offset, PartitionId, Retriable, Timestamp, TopicName, TopicPartition,
-};
 /// An error that a server answered.
 pub use thalweg_proto::ApiError;
 /// The messages of the gRPC API, package `thalweg.v1`. New versions add fields, so end struct literals with
 /// `..Default::default()`.
 pub use thalweg_proto::v1 as proto;
 pub use thalweg_tls::{Tls, TlsError};
+pub use thalweg_types::batch::{Header, RecordView};
+pub use thalweg_types::compression::Compression;
+pub use thalweg_types::{
+    ErrorCode, LeaderEpoch, Offset, PartitionId, Retriable, Timestamp, TopicName, TopicPartition,
+};
 pub use transaction::{
     AbortReason, Transaction, TransactionError, TransactionalProducer, TransactionalProducerConfig,
 };

@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::proto::login_service_client::LoginServiceClient;
 use crate::{ClientConfig, ClientError, proto};
 use std::time::Duration;
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 
 impl Client {
     /// Exchanges a user's password for a token, which expires: after an hour if `lifetime` is `None`, and

@@ -5,9 +5,10 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::follower_reads::follower_in_rack;
-use thalweg_core::topic_changes::KnownTopic;
-use thalweg_core::{BrokerId, LeaderEpoch, PartitionId, TopicId, TopicName};
+use thalweg_types::follower_reads::follower_in_rack;
+use thalweg_types::topic_changes::KnownTopic;
+use thalweg_types::{BrokerId, LeaderEpoch, PartitionId, TopicId, TopicName};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// The longest time that one broker's metadata lags behind another's, while both reach the controllers.
@@ -66,6 +67,7 @@ pub(crate) struct Leader {
 #[derive(Default)]
 pub(crate) struct MetadataCache {
     state: Mutex<CacheState>,
+    lost_brokers: watch::Sender<()>,
 }
 
 #[derive(Default)]
@@ -188,7 +190,27 @@ impl MetadataCache {
         known.racks = in_racks.map(|broker| (BrokerId(broker.id), broker.rack.clone())).collect();
         let brokers =
             brokers.map(|broker| (BrokerId(broker.id), Arc::from(broker.endpoint.as_str()))).collect();
-        known.brokers = brokers;
+        let before = std::mem::replace(&mut known.brokers, brokers);
+        if before.keys().any(|id| !known.brokers.contains_key(id)) {
+            self.lost_brokers.send_replace(());
+        }
+    }
+
+    /// Changes whenever a broker is fenced or removed. Its partitions then have other leaders.
+    pub(crate) fn watch_lost_brokers(&self) -> watch::Receiver<()> {
+        self.lost_brokers.subscribe()
+    }
+
+    /// Takes those brokers of another cache whose endpoints are wanted.
+    pub(crate) fn copy_brokers(&self, other: &MetadataCache, is_wanted: impl Fn(&Arc<str>) -> bool) {
+        let mut brokers = other.lock().brokers.clone();
+        brokers.retain(|_, endpoint| is_wanted(endpoint));
+        self.lock().brokers = brokers;
+    }
+
+    /// Forgets everything, because the client continues in another cluster.
+    pub(crate) fn clear(&self) {
+        *self.lock() = CacheState::default();
     }
 
     /// Stores what an answer says about a topic; `None` if the topic does not exist. If the broker

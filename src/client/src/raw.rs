@@ -13,8 +13,8 @@ use bytes::Bytes;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::{LeaderEpoch, Offset, PartitionId, Timestamp};
 use thalweg_proto::ApiError;
+use thalweg_types::{LeaderEpoch, Offset, PartitionId, Timestamp};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -40,16 +40,12 @@ pub(crate) struct ProduceLink {
     pub(crate) accepts_commits: bool,
     /// Whether writes of the next transaction may follow a commit before it is answered.
     pub(crate) accepts_next_transaction: bool,
-    /// Whether writes may be delayed or expect an offset.
-    pub(crate) accepts_delays_and_conditions: bool,
-    /// Whether the broker deduplicates by message id.
-    pub(crate) accepts_message_ids: bool,
     /// Whether the broker is the leader, or forwards the requests.
     routing: proto::Routing,
 }
 
 /// A `ProduceStream` to the leader of one partition, for benchmarks and for programs that encode batches
-/// themselves ([`BatchBuilder`](thalweg_core::batch::BatchBuilder)). Other programs use a
+/// themselves ([`BatchBuilder`](thalweg_types::batch::BatchBuilder)). Other programs use a
 /// [`Producer`](crate::Producer).
 ///
 /// The stream does not retry. After an error, open another stream.
@@ -213,8 +209,6 @@ impl ProduceLink {
             max_in_flight_bytes: bytes(limits.max_in_flight_bytes),
             max_request_bytes: bytes(limits.max_request_bytes),
             accepts_commits: limits.accepts_commits,
-            accepts_delays_and_conditions: limits.accepts_delays_and_conditions,
-            accepts_message_ids: limits.accepts_message_ids,
             accepts_next_transaction: limits.accepts_next_transaction
                 && routing == proto::Routing::LeaderOnly,
             routing,

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use std::io::{self, BufRead, BufReader};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use thalweg_core::{LeaderEpoch, Offset, PartitionId, Timestamp, TopicName};
+use thalweg_types::{LeaderEpoch, Offset, PartitionId, Timestamp, TopicName};
 
 /// A `thalweg dev` with free ports and without data. Dropping it ends the server and deletes its data.
 #[derive(Debug)]

@@ -8,11 +8,6 @@ use crate::harness::Random;
 use crate::schemas::{numbered, register};
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeSet;
-use thalweg_core::access::Operation::{
-    self, All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write,
-};
-use thalweg_core::access::ResourceType::{self, Group, Subject, Topic};
-use thalweg_core::access::{AccessRule, PatternType, Principal, Resource};
 use thalweg_proto::access::{operation_to_proto, resource_type_to_proto, rule_to_proto};
 use thalweg_proto::v1;
 use thalweg_proto::v1::access_service_client::AccessServiceClient;
@@ -22,6 +17,11 @@ use thalweg_proto::v1::group_service_client::GroupServiceClient;
 use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 use thalweg_proto::v1::queue_service_client::QueueServiceClient;
 use thalweg_proto::v1::schema_service_client::SchemaServiceClient;
+use thalweg_types::access::Operation::{
+    self, All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write,
+};
+use thalweg_types::access::ResourceType::{self, Group, Subject, Topic};
+use thalweg_types::access::{AccessRule, PatternType, Principal, Resource};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
@@ -73,21 +73,13 @@ fn random_rule(random: &mut Random, user: usize) -> AccessRule {
         1 => (PatternType::Literal, name),
         _ => (PatternType::Prefixed, &name[..=random.below(name.len() as u64) as usize]),
     };
+    let operation =
+        random.choose(&[All, All, Read, Read, Write, Delete, Alter, Describe, DescribeConfigs, AlterConfigs]);
+    let can_be_denied = operation == All || resource_type.operations().contains(&operation);
     AccessRule {
         principal: format!("{}:u{user}", random.choose(&["user", "role"])).parse::<Principal>().unwrap(),
-        deny: random.below(4) == 0,
-        operation: random.choose(&[
-            All,
-            All,
-            Read,
-            Read,
-            Write,
-            Delete,
-            Alter,
-            Describe,
-            DescribeConfigs,
-            AlterConfigs,
-        ]),
+        deny: can_be_denied && random.below(4) == 0,
+        operation,
         resource_type,
         pattern_type,
         name: name.to_owned(),
@@ -189,7 +181,8 @@ impl User {
                 groups.fetch_offsets(self.request(request)).await.err()
             }
             "DescribeQueue" => {
-                let request = v1::DescribeQueueRequest { group_id, settings_only: true };
+                let request =
+                    v1::DescribeQueueRequest { group_id, settings_only: true, ..Default::default() };
                 QueueServiceClient::new(self.channel.clone())
                     .describe_queue(self.request(request))
                     .await

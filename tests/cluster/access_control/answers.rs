@@ -3,8 +3,8 @@
 use super::{ADMIN_TOKEN, Secured, with_token};
 use crate::harness::{Api, RunningCommand, eventually, records, repeated};
 use std::collections::BTreeSet;
-use thalweg_core::ErrorCode;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
 use tokio::runtime::Runtime;
 use tonic::Code;
 

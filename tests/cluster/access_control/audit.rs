@@ -3,7 +3,7 @@
 use super::Secured;
 use serde_json::{Value, json};
 use std::time::Duration;
-use thalweg_runtime::telemetry::receiver::{OtlpReceiver, ReceivedLog};
+use thalweg_otlp_receiver::{OtlpReceiver, ReceivedLog};
 use thalweg_tests::kafka;
 
 /// The lines of the audit log. The server must write JSON.

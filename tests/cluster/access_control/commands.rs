@@ -270,7 +270,20 @@ async fn a_filter_reports_records_whose_schema_is_not_readable() {
 #[test]
 fn benchmarks_without_the_sdk_send_the_token() {
     let secured = Secured::start(&[]);
-    for line in ["bench unary --callers 1 --seconds 100ms", "bench group members --members 2"] {
-        command(&secured, "admin", line).run().ok();
+    let token = secured.token_file("admin");
+    for line in ["unary --callers 1 --seconds 100ms", "group members --members 2"] {
+        secured.dev.load(&["--token-file", &token]).args(line.split(' ')).run().ok();
+    }
+}
+
+#[test]
+fn a_member_that_reads_until_the_end_names_a_topic_that_it_may_not_read() {
+    let secured = start_with_ann(&["read log-a group:g", "describe log-secret"]);
+    secured.admin(&["topic", "create", "log-a", "log-secret"]);
+    command(&secured, "admin", "produce log-secret").input("secret\n").run().ok();
+    for topics in ["--pattern log-.*", "log-a log-secret"] {
+        let line = format!("consume {topics} --group g --until-end --timeout-ms 1000");
+        let output = command(&secured, "ann", &line).run().refused(&["read", "log-secret"]);
+        assert!(!output.stderr.contains("timeout"), "{}", output.stderr);
     }
 }

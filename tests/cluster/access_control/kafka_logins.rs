@@ -1,4 +1,4 @@
-//! Logins, quotas and their management through Kafka's protocol. `scripts/check-kafka-clients` logs in with real
+//! Logins, quotas and their management through Kafka's protocol. `tools/check-kafka-clients` logs in with real
 //! clients, also with TLS.
 
 use super::oidc::server::{Key, Server};

@@ -16,7 +16,6 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::ring;
 
 /// The first byte of a connection with TLS.
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -41,7 +40,7 @@ fn call_server_with(
     files: &Certificates,
     (certificate, key): (Certificate, KeyPair),
 ) -> (Output, Vec<Option<http::HeaderValue>>) {
-    let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let mut config = ServerConfig::builder_with_provider(Arc::new(thalweg_tls::crypto_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()

@@ -1,6 +1,6 @@
 //! Tokens of an OpenID Connect provider that the test runs.
 
-#[path = "../../../src/oidc/tests/server/mod.rs"]
+#[path = "../../../src/base/oidc/tests/server/mod.rs"]
 pub(super) mod server;
 
 use super::Secured;

@@ -2,11 +2,11 @@
 
 use super::{Secured, with_token};
 use crate::harness::eventually;
-use thalweg_core::ErrorCode;
 use thalweg_proto::v1::group_service_client::GroupServiceClient;
 use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 use thalweg_proto::v1::transaction_service_client::TransactionServiceClient;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
 use tonic::transport::{Channel, Endpoint};
 
 /// A server with the topic `shared`, and the tokens of two teams that may use it.

@@ -5,6 +5,42 @@ use crate::harness::{RunningCommand, eventually};
 use crate::queues::json_of;
 
 #[test]
+fn a_backlog_with_a_hidden_topic_is_unknown() {
+    let secured = Secured::start(&[]);
+    secured.admin(&["topic", "create", "empty", "secrets", "--partitions", "1"]);
+    secured.by("admin", &["produce", "secrets"]).input("secret\n").run().ok();
+    secured.admin(&["queue", "configure", "q", "--topic", "empty", "--topic", "secrets"]);
+    for topic in ["empty", "secrets"] {
+        secured.admin(&["group", "reset-offsets", "g", "--topic", topic, "--to-earliest", "--execute"]);
+    }
+    secured.user("ann");
+    secured.admin(&["acl", "add", "ann", "describe", "group:q"]);
+    secured.admin(&["acl", "add", "ann", "describe", "group:g"]);
+    let figures = |user| {
+        let queue = json_of(secured.by(user, &["queue", "describe", "q"]));
+        let group = json_of(secured.by(user, &["group", "describe", "g"]));
+        [queue["backlog"].as_i64(), queue["waiting"].as_i64(), group["lag"].as_i64()]
+    };
+    eventually("the administrator sees the record", || (figures("admin") == [Some(1); 3]).then_some(()));
+    assert_eq!(figures("ann"), [None; 3]);
+    secured.admin(&["acl", "add", "ann", "describe", "empty"]);
+    assert_eq!(figures("ann"), [None; 3]);
+}
+
+#[test]
+fn a_priority_adds_only_topics_that_the_caller_may_read() {
+    let secured = Secured::start(&[]);
+    secured.admin(&["topic", "create", "secrets", "--partitions", "1"]);
+    secured.user("ann");
+    secured.admin(&["acl", "add", "ann", "read,alter-configs", "group:q"]);
+    secured.admin(&["acl", "add", "ann", "describe", "secrets"]);
+    let configure = || secured.by("ann", &["queue", "configure", "q", "--priority", "secrets"]).run();
+    configure().refused(&["no right to", "secrets"]);
+    secured.admin(&["acl", "add", "ann", "read", "secrets"]);
+    configure().ok();
+}
+
+#[test]
 fn nobody_writes_to_a_topic_by_naming_it_for_dead_letters() {
     let secured = Secured::start(&[]);
     secured.admin(&["topic", "create", "jobs", "secrets", "failed"]);

@@ -99,6 +99,25 @@ impl Limited {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn records_that_a_filter_skips_count_against_the_quota() {
+    let ann = &Limited::start().await;
+    let lines = format!("{}\n", "x".repeat(900_000)).repeat(LARGE_RECORDS as usize);
+    ann.server.by("admin", &["produce", "large", "--compression", "none"]).input(lines).run().ok();
+    let filter = "header.missing=1".to_owned();
+    let request = v1::TailRequest { topic: "large".into(), until_end: true, filter, ..Default::default() };
+    let mut consumer = ConsumerServiceClient::new(ann.channel.clone());
+    let mut messages = consumer.tail(with_token(&ann.token, request)).await.unwrap().into_inner();
+    let mut reading = std::pin::pin!(async {
+        while let Some(message) = messages.message().await.unwrap() {
+            assert_eq!(message.records, []);
+        }
+    });
+    assert!(timeout(WATCH, &mut reading).await.is_err(), "the filter has skipped all records");
+    ann.remove_quota();
+    within("the end of the topic", reading).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn no_protocol_gives_data_to_a_caller_over_its_quota_until_that_is_raised() {
     let ann = &Limited::start().await;
     ann.write_job();

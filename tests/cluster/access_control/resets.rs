@@ -3,9 +3,9 @@
 use super::frames::Frames;
 use super::{Secured, with_token};
 use crate::harness::{Certificates, eventually, within};
-use thalweg_core::ErrorCode;
 use thalweg_proto::v1::access_service_client::AccessServiceClient;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
 
 const DESCRIBE_CALLER: &str = "/thalweg.v1.AccessService/DescribeCaller";
 

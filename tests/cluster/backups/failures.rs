@@ -198,3 +198,34 @@ fn b14_points_are_complete_during_a_rolling_restart() {
     cluster.ok("backup restore");
     cluster.check_stored("t", &sent, &[1, 2, 3]);
 }
+
+#[test]
+#[ignore = "slow"]
+fn health_reports_an_elected_broker_without_the_flag_and_another_broker_takes_over() {
+    let store = Store::folder();
+    let mut cluster = start_cluster(&store, 2, "1");
+    let scheduled = vec![
+        ("THALWEG_BACKUP".to_owned(), store.url.clone()),
+        ("THALWEG_BACKUP_INTERVAL".to_owned(), "500ms".to_owned()),
+    ];
+    for (id, variables) in [(2, scheduled.clone()), (1, Vec::new())] {
+        cluster.broker(id).stop();
+        cluster.broker(id).set_variables(variables);
+        cluster.broker(id).start();
+    }
+    cluster.ok("topic create t --partitions 1 --replication-factor 2");
+    eventually("health names the delay and the setting", || {
+        let health = cluster.command("cluster health").run().text();
+        let is_overdue = health.contains("no recent complete restore point: --backup is not set on broker 1");
+        (is_overdue && health.contains("brokers have different settings")).then_some(())
+    });
+
+    let points = objects(&store, "points").len();
+    cluster.broker(1).stop();
+    eventually("broker 2 takes points", || (objects(&store, "points").len() > points).then_some(()));
+    cluster.broker(1).set_variables(scheduled);
+    cluster.broker(1).start();
+    eventually("the cluster is healthy", || {
+        (cluster.command("cluster health").run().code == 0).then_some(())
+    });
+}

@@ -3,10 +3,10 @@
 use super::{numbers, offline, read, read_exactly, replace, start, start_with, take_point};
 use crate::harness::{Api, Commands, Store, Transactional, eventually, stamped};
 use serde_json::json;
-use thalweg_core::Timestamp;
-use thalweg_core::batch::{BatchBuilder, Header, ProducerStamp};
-use thalweg_core::compression::Compression;
 use thalweg_proto::v1;
+use thalweg_types::Timestamp;
+use thalweg_types::batch::{BatchBuilder, Header, ProducerStamp};
+use thalweg_types::compression::Compression;
 
 #[test]
 fn b02_b03_b07_b08_a_cluster_returns_with_its_settings_and_offsets_again_and_again() {

@@ -3,10 +3,10 @@
 use super::canary::Canary;
 use crate::harness::{Api, Dev, batch, batch_of, refused, reseal, stamped};
 use bytes::Bytes;
-use thalweg_core::ErrorCode;
-use thalweg_core::batch::{HEADER_LEN, ProducerStamp};
-use thalweg_core::compression::Compression;
 use thalweg_proto::v1::{self, produce_request::Payload};
+use thalweg_types::ErrorCode;
+use thalweg_types::batch::{HEADER_LEN, ProducerStamp};
+use thalweg_types::compression::Compression;
 use tonic::Code;
 
 /// Changes a valid batch of three records.

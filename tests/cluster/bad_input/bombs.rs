@@ -5,9 +5,9 @@ use crate::harness::{Api, Dev, batch, refused, reseal};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
-use thalweg_core::ErrorCode;
-use thalweg_core::batch::HEADER_LEN;
-use thalweg_core::compression::Compression;
+use thalweg_types::ErrorCode;
+use thalweg_types::batch::HEADER_LEN;
+use thalweg_types::compression::Compression;
 use tonic::Code;
 
 const GIB: usize = 1 << 30;
@@ -28,11 +28,12 @@ fn zeros(codec: Compression, size: usize) -> Vec<u8> {
         Compression::None => unreachable!("there is no data without a codec"),
         // Gzip members can be concatenated.
         Compression::Gzip => packed(1 << 20).repeat(size >> 20),
-        // Blocks of 64 KiB, after a header of 7 bytes and before an end mark of 4 bytes.
+        // Blocks of 64 KiB, after a header of 7 bytes and before an end mark of 4 bytes. The header of a frame with
+        // one block would state its size.
         Compression::Lz4 => {
-            let one = packed(64 << 10);
-            let (header, block) = (&one[..7], &one[7..one.len() - 4]);
-            [header, &block.repeat(size >> 16), &[0; 4]].concat()
+            let two = packed(128 << 10);
+            let (header, blocks) = (&two[..7], &two[7..two.len() - 4]);
+            [header, &blocks.repeat(size >> 17), &[0; 4]].concat()
         }
         // A Xerial header of 16 bytes, then blocks of 32 KiB.
         Compression::Snappy => {

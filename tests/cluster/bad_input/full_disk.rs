@@ -2,8 +2,8 @@
 //! when space is free again.
 
 use crate::harness::{Api, Dev, SmallDisk, batch, dump_verify_all, eventually};
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
 use tonic::Code;
 
 /// Size of each value, in bytes.

@@ -1,8 +1,8 @@
 //! Offsets that do not exist: the error contains the valid range.
 
 use crate::harness::{Api, Dev, refused, within};
-use thalweg_core::{ErrorCode, Offset};
 use thalweg_proto::{Detail, v1};
+use thalweg_types::{ErrorCode, Offset};
 use tokio_stream::StreamExt;
 use tonic::Code;
 

@@ -1,9 +1,9 @@
 //! Idempotent producers with sequence gaps, duplicates or old epochs.
 
 use crate::harness::{Api, Dev, batch_of, refused, stamped};
-use thalweg_core::batch::ProducerStamp;
-use thalweg_core::compression::Compression;
-use thalweg_core::{ErrorCode, ProducerEpoch, ProducerId, Sequence};
+use thalweg_types::batch::ProducerStamp;
+use thalweg_types::compression::Compression;
+use thalweg_types::{ErrorCode, ProducerEpoch, ProducerId, Sequence};
 use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -2,8 +2,8 @@
 
 use super::canary::Canary;
 use crate::harness::{Api, Dev, batch, refused};
-use thalweg_core::ErrorCode;
 use thalweg_proto::v1::{self, produce_request::Payload};
+use thalweg_types::ErrorCode;
 use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -1,4 +1,4 @@
-//! `thalweg bench` prints the documented figures. Their values are not checked.
+//! `thalweg bench` and `thalweg-load` print the documented statistics. Their values are not checked.
 
 use crate::harness::Dev;
 use serde_json::Value;
@@ -43,9 +43,8 @@ fn every_benchmark_prints_json() {
 #[ignore = "slow"]
 fn the_transaction_benchmark_compares_each_case() {
     let dev = Dev::start();
-    let args =
-        ["bench", "transactions", "--seconds", "0.2", "--rounds", "1", "--producers", "3", "-o", "json"];
-    let figures: Value = serde_json::from_str(&dev.cli(&args).run().ok().text()).unwrap();
+    let args = ["transactions", "--seconds", "0.2", "--rounds", "1", "--producers", "3", "-o", "json"];
+    let figures: Value = serde_json::from_str(&dev.load(&args).run().ok().text()).unwrap();
     let cases = figures["cases"].as_array().expect("a list of cases");
     assert_eq!(cases.len(), 4, "{figures}");
     for case in cases {
@@ -56,9 +55,8 @@ fn the_transaction_benchmark_compares_each_case() {
     assert_eq!(compared.count(), 3, "{figures}");
 
     // A turn of 0.3 s has several transactions.
-    let args =
-        ["bench", "transactions", "--seconds", "0.3", "--rounds", "1", "--producers", "1", "-o", "json"];
-    let output = dev.cli(&args).args(["--commit-in-background"]).run().ok();
+    let args = ["transactions", "--seconds", "0.3", "--rounds", "1", "--producers", "1", "-o", "json"];
+    let output = dev.load(&args).args(["--commit-in-background"]).run().ok();
     let figures: Value = serde_json::from_str(&output.text()).unwrap();
     let rate = figures["cases"][0]["transactional_records_per_second"].as_f64();
     assert!(rate.is_some_and(|rate| rate > 0.0), "{figures}");
@@ -69,7 +67,7 @@ fn the_transaction_benchmark_compares_each_case() {
 fn every_group_benchmark_prints_json() {
     let dev = Dev::start();
     let bench = |args: &[&str]| -> Value {
-        let output = dev.cli(&["bench", "group"]).args(args).args(["-o", "json"]).run().ok();
+        let output = dev.load(&["group"]).args(args).args(["-o", "json"]).run().ok();
         serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{args:?}: {error}"))
     };
     let figure = |figures: &Value, key: &str| {
@@ -105,21 +103,8 @@ fn every_group_benchmark_prints_json() {
 #[ignore = "slow"]
 fn the_scale_benchmark_measures_each_size_and_leaves_no_topic() {
     let dev = Dev::start_with_variables(vec![("THALWEG_CLEANER_BACKOFF", "100ms".to_owned())]);
-    let args = [
-        "bench",
-        "scale",
-        "--topics",
-        "2",
-        "--steps",
-        "2",
-        "--seconds",
-        "0.1",
-        "--data",
-        "1MB",
-        "-o",
-        "json",
-    ];
-    let steps: Value = serde_json::from_str(&dev.cli(&args).run().ok().text()).unwrap();
+    let args = ["scale", "--topics", "2", "--steps", "2", "--seconds", "0.1", "--data", "1MB", "-o", "json"];
+    let steps: Value = serde_json::from_str(&dev.load(&args).run().ok().text()).unwrap();
     assert_eq!((&steps[0]["topics"], &steps[1]["topics"]), (&2.into(), &20.into()), "{steps}");
     let beside = [
         "",

@@ -165,7 +165,7 @@ fn exported_records_keep_their_partitions_on_request() {
     let saved = dev.cli(&["consume", "a", "--from-beginning", "-e", "-o", "json"]).run().ok().text();
     for more in [&[][..], &["--keep-partitions"]] {
         // As PowerShell saves it.
-        dev.cli(&["produce", "b"]).args(more).input(format!("\u{feff}{saved}")).run().ok();
+        dev.cli(&["produce", "b", "--input", "json"]).args(more).input(format!("\u{feff}{saved}")).run().ok();
     }
     let read = dev.cli(&["consume", "b", "--from-beginning", "-e", "-f", "%p %s\\n"]).run().ok().text();
     assert_eq!(read, "2 x\n2 x\n");
@@ -193,13 +193,13 @@ fn a_line_that_is_too_long_is_named() {
 }
 
 #[test]
-fn utf_16_text_is_refused_unless_its_bytes_are_wanted() {
+fn utf_16_text_is_refused() {
     let dev = Dev::start();
     dev.cli(&["topic", "create", "t"]).run().ok();
     for (text, encoding) in [("\u{feff}hello\r\n", "UTF-16"), ("hello, world\r\n", "UTF-16BE")] {
         let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
         dev.cli(&["produce", "t"]).input(utf16.clone()).run().refused(&[&format!("iconv -f {encoding} ")]);
-        dev.cli(&["produce", "t", "--input", "lines"]).input(utf16).run().ok();
+        dev.cli(&["produce", "t", "--input", "lines"]).input(utf16).run().refused(&["UTF-16 text"]);
     }
 }
 

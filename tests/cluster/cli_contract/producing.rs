@@ -108,7 +108,7 @@ fn exported_json_records_can_be_written_again() {
         };
         export.lines().map(record).collect()
     };
-    for topic in ["events", "copy", "again", "plain"] {
+    for topic in ["events", "copy", "plain"] {
         dev.cli(&["topic", "create", topic]).run().ok();
     }
     let by_hand = r#"{"key": "user:1", "value": "two\nlines", "headers": [{"key": "source", "value": "shop"}], "timestamp": 1500000000000}
@@ -120,18 +120,9 @@ fn exported_json_records_can_be_written_again() {
     let saved = exported("events");
     assert_eq!(records(&saved)[2]["value"], serde_json::Value::Null);
     assert_eq!(records(&saved)[1]["key"]["base64"], "/wA=");
-    dev.cli(&["produce", "copy"]).input(saved.clone()).run().ok();
+    dev.cli(&["produce", "copy", "--input", "json"]).input(saved.clone()).run().ok();
     assert_eq!(records(&exported("copy")), records(&saved));
-    let folder = tempfile::tempdir().unwrap();
-    let (file, own) = (folder.path().join("saved"), folder.path().join("own"));
-    std::fs::write(&file, &saved).unwrap();
-    std::fs::write(&own, "{\"key\": \"k\", \"value\": \"v\"}\n").unwrap();
-    // The format is detected for each file separately.
-    dev.cli(&["produce", "again"]).args([own.as_path(), file.as_path(), own.as_path()]).run().ok();
-    let again = records(&exported("again"));
-    assert_eq!(again[1..4], records(&saved));
-    assert_eq!(again[4]["value"], "{\"key\": \"k\", \"value\": \"v\"}");
-    dev.cli(&["produce", "plain", "--input", "lines"]).input(saved.clone()).run().ok();
+    dev.cli(&["produce", "plain"]).input(saved.clone()).run().ok();
     assert_eq!(values(&dev, "plain").len(), 3);
     assert_eq!(values(&dev, "plain")[0], saved.lines().next().unwrap().as_bytes());
     let wrong = dev.cli(&["produce", "copy", "--input", "json"]).input("{\"value\": \"v\"}\nplain\n").run();

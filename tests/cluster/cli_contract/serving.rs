@@ -124,7 +124,7 @@ fn a_settings_file_can_be_utf_16_and_another_encoding_is_named_as_the_cause() {
     // In Windows-1252, each of these characters is one byte with the same number.
     let windows: Vec<u8> = settings.chars().map(|one| u8::try_from(u32::from(one)).unwrap()).collect();
     std::fs::write(&file, windows).unwrap();
-    Cli::new(&args).run().usage_error(&["settings.toml", "not UTF-8", "line 1", "save it"]);
+    Cli::new(&args).run().usage_error(&["settings.toml", "neither UTF-8", "line 1", "save it"]);
 }
 
 #[test]

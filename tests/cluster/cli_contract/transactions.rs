@@ -1,11 +1,11 @@
 //! `thalweg transaction`, and transactions of `produce` and `consume`.
 
-use crate::harness::{Dev, RunningCommand, eventually};
+use crate::harness::{Cli, Dev, RunningCommand, eventually};
 use rustix::process::Signal;
 use serde_json::Value;
-use thalweg_core::batch::{BatchBuilder, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::{ProducerEpoch, ProducerId, Sequence, Timestamp};
+use thalweg_types::batch::{BatchBuilder, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::{ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 const OPEN: &str = r#"{"partition":0,"offset":"#;
 
@@ -158,7 +158,7 @@ fn a_transaction_that_no_coordinator_knows_is_aborted_in_its_partition() {
 
     dev.stop();
     let dump = |path: &std::path::Path| {
-        dev.cli(&["log", "dump", "--records", path.to_str().unwrap()]).run().ok().text()
+        Cli::new(&["log", "dump", "--records", path.to_str().unwrap()]).run().ok().text()
     };
     let records = dump(&path);
     assert!(records.contains("endTxnMarker: COMMIT") && records.contains("endTxnMarker: ABORT"), "{records}");

@@ -1,6 +1,6 @@
 //! The command line does not guess, opens no server by accident, and fails when an item fails.
 
-use crate::harness::{Cli, Dev, Server};
+use crate::harness::{Certificates, Cli, Dev, Server};
 use serde_json::{Value, json};
 
 const BROKER: &str = "broker --node-id 1 --controllers 127.0.0.1:1 --advertise 127.0.0.1:1";
@@ -194,4 +194,17 @@ fn a_mirror_sends_no_password_to_another_machine_without_tls() {
     let create = at(&dev, "mirror create m --from 0.0.0.0:1 --source-user ann --source-mechanism PLAIN");
     let create = create.args(["--source-password-file", password.to_str().unwrap()]);
     create.run().usage_error(&["without TLS", "--source-tls"]);
+}
+
+#[test]
+fn a_ca_whose_files_are_in_utf_16_signs_certificates() {
+    let certificates = Certificates::new();
+    for path in [certificates.path("ca.crt"), certificates.path("ca.key")] {
+        let text = format!("\u{feff}{}", std::fs::read_to_string(&path).unwrap());
+        std::fs::write(&path, Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
+    }
+    certificates.create(&["create-node", "localhost", "--overwrite"]);
+    let [ca, certificate, key] =
+        ["ca.crt", "localhost.crt", "localhost.key"].map(|name| certificates.path(name));
+    thalweg_client::Tls::with_certificate(&ca, &certificate, &key).unwrap();
 }

@@ -1,6 +1,9 @@
 //! A group skips and repeats no records: when it is new, after a long pause, and after a change of the leader.
 
-use crate::harness::{Api, Cluster, Dev, Setup, Transactional, eventually, repeated, within};
+use crate::harness::{
+    Api, Cluster, Commands, Dev, Setup, Transactional, eventually, refused, repeated, with_item_results,
+    within,
+};
 use crate::kafka::{Kafka, connect};
 use kafka_wire::OffsetFetchRequest;
 use kafka_wire::offset_fetch_request::OffsetFetchRequestTopic;
@@ -11,9 +14,10 @@ use thalweg_tests::kafka::{
     add_group_request, codes, commit_in_transaction_request, commit_request, end_request, init_request,
 };
 use thalweg_tests::kafka_message as message;
+use thalweg_types::ErrorCode;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
+use tonic::{Code, Streaming};
 
 const TOPIC: &str = "t";
 
@@ -238,6 +242,87 @@ async fn a_new_group_of_stubs_gets_the_committed_records_from_the_earliest_on() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_offset_beyond_the_end_is_refused_however_it_is_stored() {
+    let dev = Dev::start();
+    let api = Api::connect(&dev).await;
+    api.create_topic(TOPIC, 2, &[]).await;
+    api.produce_values(TOPIC, 0, &["read"]).await.unwrap();
+    commit(&api, "g", 1).await;
+    let epoch = stored(&api, "g").await.1;
+    for leader_epoch in [None, epoch, Some(99)] {
+        let mut request = commit_of("g", 2);
+        request.offsets[0].leader_epoch = leader_epoch;
+        refused(
+            api.groups.clone().commit_offsets(request).await,
+            Code::OutOfRange,
+            ErrorCode::OffsetOutOfRange,
+        );
+    }
+
+    let mut both = commit_of("g", 2);
+    both.offsets.push(v1::OffsetToCommit { topic: TOPIC.into(), partition: 1, ..Default::default() });
+    let results =
+        api.groups.clone().commit_offsets(with_item_results(both)).await.unwrap().into_inner().results;
+    let outcomes =
+        Vec::from_iter(results.iter().map(|one| (one.partition, one.error.as_ref().map(v1::Error::code))));
+    assert_eq!(outcomes, [(0, Some(v1::ErrorCode::OffsetOutOfRange)), (1, None)]);
+
+    let producer = Transactional::open(&api, "a").await;
+    let add = v1::AddOffsetsRequest {
+        transactional_id: producer.transactional_id.clone(),
+        producer_id: producer.producer_id,
+        producer_epoch: producer.producer_epoch,
+        commit: Some(commit_of("g", 2)),
+    };
+    refused(api.transactions.clone().add_offsets(add).await, Code::OutOfRange, ErrorCode::OffsetOutOfRange);
+
+    dev.command("group reset-offsets g --topic t:0 --to-offset 2 --execute").run().refused(&["out of range"]);
+
+    let mut member = Subscriber::open(&api, options("g")).await;
+    member.await_start().await;
+    member.commit(2).await;
+    let failures = loop {
+        if let Event::Committed(committed) = member.next().await {
+            break committed.failures;
+        }
+    };
+    assert_eq!(failures[0].error.as_ref().unwrap().code(), v1::ErrorCode::OffsetOutOfRange);
+    member.leave().await;
+
+    api.produce_values(TOPIC, 0, &["second", "third"]).await.unwrap();
+    assert_eq!(poll_until(&api, options("g"), "third").await, ["second", "third"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn a_broker_without_a_replica_refuses_offsets_beyond_the_end() {
+    let cluster = cluster_with_two_replicas();
+    let api = cluster.api(3).await;
+    produce(&cluster, &numbered("read", 10));
+    commit(&api, "g", 5).await;
+    let mut request = commit_of("g", 10);
+    request.offsets[0].leader_epoch = stored(&api, "g").await.1;
+    api.groups.clone().commit_offsets(request.clone()).await.unwrap();
+    request.offsets[0].offset = 11;
+    refused(api.groups.clone().commit_offsets(request).await, Code::OutOfRange, ErrorCode::OffsetOutOfRange);
+    assert_eq!(stored(&api, "g").await.0, 10);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_finds_an_offset_of_a_kafka_client_beyond_the_end_starts_at_the_earliest_record() {
+    let dev = Dev::start();
+    let api = Api::connect(&dev).await;
+    api.create_topic(TOPIC, 1, &[]).await;
+    commit(&api, "g", 0).await;
+    let mut kafka = connect(&api).await;
+    assert_eq!(codes(&kafka.call(8, &commit_request(("g", "", -1), TOPIC, 0, 99)).await.unwrap()), [0; 0]);
+    assert_eq!(stored_for_kafka(&mut kafka, "g").await, (99, -1));
+    api.produce_values(TOPIC, 0, &["a", "b"]).await.unwrap();
+    assert_eq!(poll_until(&api, options("g"), "b").await, ["a", "b"]);
+    assert_eq!(dev.ok("consume t --group g -n 2"), "a\nb\n");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn an_idle_group_keeps_its_offsets_until_its_topic_is_deleted() {
     let dev = Dev::start_with_variables(vec![("THALWEG_OFFSETS_RETENTION", "1s".into())]);
@@ -272,6 +357,7 @@ async fn offsets_that_were_stored_without_an_epoch_skip_nothing_after_an_unclean
     cluster.await_topic(TOPIC, "in sync on broker 1 alone", |partitions| partitions[0].isr == [1]);
     produce(&cluster, &numbered("lost", 20));
     let mut groups = store_the_end_in_every_way(&api, &mut connect(&api).await, 30, "lost 19").await;
+    commit(&api, "shifted", 30).await;
 
     cluster.broker(1).kill();
     cluster.broker(2).start();
@@ -284,11 +370,17 @@ async fn offsets_that_were_stored_without_an_epoch_skip_nothing_after_an_unclean
     early.await_start().await;
     produce(&cluster, &numbered("new", 1));
     assert_eq!(early.read_until("new 0").await, ["new 0"]);
-    commit(&api, "after-election", 30).await;
+    let mut late = commit_of("after-election", 30);
+    let without_epoch = repeated(async || api.groups.clone().commit_offsets(late.clone()).await).await;
+    refused(without_epoch, Code::OutOfRange, ErrorCode::OffsetOutOfRange);
+    late.offsets[0].leader_epoch = stored(&api, "commit").await.1;
+    repeated(async || api.groups.clone().commit_offsets(late.clone()).await).await.unwrap();
     groups.push("after-election");
 
     let new = numbered("new", 50);
     produce(&cluster, &new[1..]);
+    reset(&api, "shifted", To::ShiftBy(-1)).await;
+    assert_eq!(stored(&api, "shifted").await.0, 9, "the group would have continued at 10");
     let mut kafka = connect(&api).await;
     for group in ["kafka", "kafka-transaction", "reset-latest"] {
         assert_eq!(stored_for_kafka(&mut kafka, group).await, (10, -1), "{group}");

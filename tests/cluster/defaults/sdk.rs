@@ -1,12 +1,14 @@
 //! The defaults of the Rust SDK, and of the commands that read and write records.
 
-use crate::harness::{Api, Commands, Dev, RunningCommand, Transactional, eventually, within};
+use crate::harness::{
+    Api, Cluster, Commands, Dev, RunningCommand, Setup, Transactional, eventually, records, within,
+};
 use std::time::Duration;
 use thalweg_client::{
-    Client, ClientConfig, ClientError, Consumer, ConsumerConfig, ErrorCode, NewTopic, PartitionId,
+    Client, ClientConfig, ClientError, Consumer, ConsumerConfig, ErrorCode, NewTopic, Offset, PartitionId,
     ProducerConfig, ReaderConfig, Record, SendError, Start, Timestamp, Token, message_id, proto,
 };
-use thalweg_core::partitioner::partition_for_key;
+use thalweg_types::partitioner::partition_for_key;
 
 const HELD_BACK: &str = "an open transaction holds back the records from offset 1 in t-0";
 
@@ -228,4 +230,111 @@ async fn credentials_without_tls_go_only_to_loopback_unless_allowed() {
         assert_eq!(error.setting, "allow_plaintext_credentials");
     }
     Client::connect(with_token.allow_plaintext_credentials(true)).await.unwrap();
+}
+
+/// The values of a `Tail` of the topic `t` that names no start.
+async fn tail_until_end(api: &Api) -> Result<Vec<Vec<u8>>, tonic::Status> {
+    let request = proto::TailRequest { topic: "t".into(), until_end: true, ..Default::default() };
+    let mut stream = api.consumer.clone().tail(request).await?.into_inner();
+    let mut values = Vec::new();
+    while let Some(message) = stream.message().await? {
+        values.extend(message.records.into_iter().map(|record| record.value.unwrap().to_vec()));
+    }
+    Ok(values)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tail_until_the_end_starts_at_the_beginning() {
+    let dev = Dev::start();
+    dev.ok("topic create t");
+    dev.write("t", "a\nb\n");
+    assert_eq!(tail_until_end(&Api::connect(&dev).await).await.unwrap(), [b"a", b"b"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn reads_up_to_the_end_wait_for_records_that_only_the_leader_has_acknowledged() {
+    let mut cluster = Cluster::start_with(Setup { controllers: 1, ..Setup::default() });
+    cluster.create_topic("t", 1, &[]);
+    let leader = cluster.await_in_sync("t")[0].leader;
+    let api = cluster.api(leader).await;
+    // With too few in-sync replicas, the high watermark stands still.
+    let followers = Vec::from_iter(cluster.broker_ids().into_iter().filter(|id| *id != leader));
+    followers.iter().for_each(|id| cluster.broker(*id).kill());
+    let write = proto::ProduceRequest {
+        topic: "t".into(),
+        partition: Some(0),
+        payload: Some(proto::produce_request::Payload::Records(records(&["a"]))),
+        acks: proto::Acks::Leader.into(),
+        ..Default::default()
+    };
+    api.produce(write).await.unwrap();
+    let consume = ["consume", "t", "--until-end"];
+    cluster.cli_at(leader, &consume).args(["--timeout-ms", "200"]).run().refused(&["not replicated yet"]);
+    let error = tail_until_end(&api).await.unwrap_err();
+    assert!(error.message().contains("not replicated yet"), "{error}");
+
+    followers.iter().for_each(|id| cluster.broker(*id).spawn());
+    assert_eq!(cluster.cli_at(leader, &consume).run().ok().text(), "a\n");
+    assert_eq!(tail_until_end(&api).await.unwrap(), [b"a"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_worker_with_a_timeout_waits_for_records_that_only_the_leader_has_acknowledged() {
+    let mut cluster = Cluster::start_with(Setup { controllers: 1, coordinators: 1, ..Setup::default() });
+    cluster.create_topic("t", 1, &["min.insync.replicas=3"]);
+    let leader = cluster.await_in_sync("t")[0].leader;
+    let work = |cluster: &Cluster, timeout_ms: &str| {
+        cluster.cli_at(leader, &["queue", "work", "q", "t", "--until-end", "--timeout-ms", timeout_ms]).run()
+    };
+    work(&cluster, "20000").ok();
+    // The high watermark of this topic stands still, but the queue's own topics stay writable.
+    let follower = cluster.broker_ids().into_iter().find(|id| *id != leader).unwrap();
+    cluster.broker(follower).stop();
+    cluster.cli_at(leader, &["produce", "t", "--acks", "1"]).input("a\n").run().ok();
+    work(&cluster, "500").refused(&["not replicated yet"]);
+
+    cluster.broker(follower).spawn();
+    assert_eq!(work(&cluster, "20000").ok().text(), "a\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reader_cannot_start_beyond_the_end() {
+    let dev = Dev::start();
+    dev.ok("topic create t");
+    dev.write("t", "a\nb\n");
+    assert_eq!(dev.ok("consume t --offset 2 --until-end"), "");
+    dev.command("consume t --offset 3 --until-end").run().refused(&["offset 3 is out of range", "ends at 2"]);
+
+    let mut consumer = connect(&dev).await.consumer(ConsumerConfig::new("g")).unwrap();
+    consumer.subscribe(["t"]).unwrap();
+    let at = within("a record", consumer.next()).await.unwrap().at();
+    let error = consumer.seek(&at, Start::Offset(Offset(3))).await.unwrap_err();
+    assert_eq!(error.code(), Some(ErrorCode::OffsetOutOfRange));
+    assert_eq!(next_value(&mut consumer).await, b"b");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_offsets_of_several_partitions_leave_no_failed_one_out() {
+    let dev = Dev::start();
+    dev.ok("topic create t");
+    let admin = connect(&dev).await.admin();
+    let partitions = [0, 7].map(|index| ("t".to_owned(), PartitionId(index)));
+    let error = admin.partition_offsets(&partitions).await.unwrap_err();
+    assert_eq!(error.code(), Some(ErrorCode::UnknownPartition));
+    let results = admin.partition_offset_results(&partitions).await.unwrap();
+    assert_eq!(Vec::from_iter(results.iter().map(Result::is_ok)), [true, false]);
+}
+
+/// With one thread, the record cannot fail before both flushes have begun.
+#[tokio::test]
+async fn each_flush_that_waits_for_a_failed_record_fails() {
+    let dev = Dev::start();
+    dev.ok("topic create t --config max.message.bytes=1000");
+    let producer = connect(&dev).await.producer(ProducerConfig::default()).await.unwrap();
+    let too_large = vec![b'x'; 5_000];
+    drop(producer.send(thalweg_client::ProducerRecord::new("t").value(&too_large)).await.unwrap());
+    let (first, second) = tokio::join!(producer.flush(), producer.flush());
+    assert!(first.is_err() && second.is_err(), "{first:?}, {second:?}");
 }

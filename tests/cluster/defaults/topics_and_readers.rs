@@ -1,13 +1,17 @@
 //! Replicas, added partitions, isolation and access rules, for callers that set no option.
 
-use crate::harness::{Api, Cluster, Dev, Setup, eventually, fetch_request, records, refused, within};
+use crate::harness::{
+    Api, Cli, Cluster, Dev, Setup, copy_folder, eventually, fetch_request, group_json, program_under_test,
+    records, refused, released_program, within,
+};
 use crate::kafka;
 use kafka_wire::create_partitions_request::CreatePartitionsTopic;
 use kafka_wire::describe_configs_request::DescribeConfigsResource;
 use kafka_wire::{CreatePartitionsRequest, DescribeConfigsRequest};
-use thalweg_core::ErrorCode;
+use thalweg_proto::v1::queue_service_client::QueueServiceClient;
 use thalweg_proto::v1::{self, partition_data::Data, produce_request::Payload};
 use thalweg_tests::kafka_message as message;
+use thalweg_types::ErrorCode;
 use tonic::{Code, Status};
 
 fn words(line: &str) -> Vec<&str> {
@@ -110,7 +114,7 @@ async fn partitions_are_added_without_force_only_if_no_record_depends_on_them() 
         ("compacted", "tombstone"),
         ("ids", "stored again"),
         ("trimmed", "ids of deleted records"),
-        ("later", "delayed records"),
+        ("later", "a write with replace"),
     ] {
         let error =
             refused(try_growth(&api, topic, false).await, Code::FailedPrecondition, ErrorCode::ForceRequired);
@@ -190,7 +194,111 @@ fn a_rule_that_matches_no_name_is_refused() {
     for topic in ["payroll ", "pay roll", "payroll\r"] {
         assert_ne!(deny(topic).code, 0, "{topic:?}");
     }
+    let unneeded = dev.cli(&words("acl add --deny user:a read transactional-id:pay")).run();
+    unneeded.refused(&["would protect nothing", "write, describe"]);
     deny("payroll").ok();
     let rules = dev.cli(&words("acl list -o json")).run().ok().text();
     assert_eq!(rules.matches("pay").count(), 1, "{rules}");
+}
+
+#[test]
+#[ignore = "needs a released version in THALWEG_OLD_BINARY"]
+fn health_names_a_stored_deny_rule_without_effect() {
+    let old = released_program();
+    let mut cluster = Cluster::start_with(Setup { program: Some(old), ..Setup::default() });
+    cluster.cli(&words("acl add --deny user:a write group:pay")).run().ok();
+    let broker = cluster.broker(1);
+    broker.kill();
+    broker.set_program(Some(program_under_test()));
+    broker.start();
+    let endpoint = cluster.endpoint(1).to_string();
+    let is_reported = || {
+        let health = Cli::new(&["cluster", "health", "--bootstrap", &endpoint]).run();
+        format!("{}{}", health.text(), health.stderr).contains("Replace `deny user:a write on group \"pay\"`")
+    };
+    eventually("health names the rule", || is_reported().then_some(()));
+    cluster.cli(&words("acl remove --deny user:a write group:pay")).run().ok();
+    eventually("the warning ends", || (!is_reported()).then_some(()));
+}
+
+/// A cluster with one controller, whose folder a test can replace.
+fn with_one_controller() -> Cluster {
+    let controller_flags = vec!["--offsets-topic-partitions", "2"];
+    Cluster::start_with(Setup { controllers: 1, coordinators: 1, controller_flags, ..Setup::default() })
+}
+
+#[test]
+#[ignore = "slow"]
+fn added_partitions_return_after_a_restore_of_older_controllers() {
+    let mut cluster = with_one_controller();
+    cluster.create_topic("t", 2, &[]);
+    let folder = cluster.controller_dir(1);
+    cluster.controller(1).stop();
+    copy_folder(&folder, &folder.with_extension("copy"));
+    cluster.controller(1).start();
+    cluster.cli(&words("cluster health --timeout-ms 60000")).run().ok();
+    cluster.cli(&words("topic alter t --partitions 4")).run().ok();
+    cluster.cli(&words("produce t --partition 3")).input("late\n").run().ok();
+
+    for id in cluster.broker_ids() {
+        cluster.broker(id).stop();
+    }
+    cluster.controller(1).stop();
+    copy_folder(&folder.with_extension("copy"), &folder);
+    cluster.controller(1).start();
+    for id in cluster.broker_ids() {
+        cluster.broker(id).spawn();
+    }
+    for id in cluster.broker_ids() {
+        cluster.broker(id).await_ready();
+    }
+    assert_eq!(cluster.cli(&words("consume t --until-end")).run().ok().text(), "late\n");
+    cluster.cli(&words("cluster health --timeout-ms 60000")).run().ok();
+    assert_eq!(cluster.describe("t").len(), 4);
+}
+
+#[test]
+#[ignore = "slow"]
+fn lag_and_dead_jobs_are_unknown_while_their_topic_is_set_aside() {
+    let mut cluster = with_one_controller();
+    cluster.create_topic("t", 1, &[]);
+    cluster.cli(&words("produce t")).input("1\n2\n").run().ok();
+    cluster.cli(&words("consume t --group g --max-records 1")).run().ok();
+    cluster.cli(&words("queue work q t --until-end")).args(["--", "sh", "-c", "exit 65"]).run().ok();
+    let id = cluster.describe_cluster()["cluster_id"].as_str().unwrap().to_owned();
+
+    cluster.controller(1).stop();
+    std::fs::remove_dir_all(cluster.controller_dir(1)).unwrap();
+    cluster.controller(1).set_flag("--cluster-id", &id);
+    cluster.controller(1).start();
+    let group = eventually("the group is back without its topic", || {
+        let is_lost = cluster.cli(&words("topic describe t")).run().stderr.contains("set-aside");
+        let group = cluster.cli(&words("group describe g -o json")).run();
+        (is_lost && group.code == 0)
+            .then(|| serde_json::from_slice::<serde_json::Value>(&group.stdout).unwrap())
+    });
+    assert_eq!(group["partitions"][0]["topic"], "t", "{group}");
+    assert!(group["partitions"][0]["lag"].is_null(), "{group}");
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    eventually("the list of dead jobs is refused", || {
+        let request = v1::ListDeadRecordsRequest { group_id: "q".into(), ..Default::default() };
+        let listed = runtime.block_on(async {
+            QueueServiceClient::new(cluster.api(1).await.channel).list_dead_records(request).await
+        });
+        listed.unwrap_err().message().contains("may be set aside").then_some(())
+    });
+
+    cluster.cli(&words("cluster set-aside restore t")).run().ok();
+    assert!(cluster.cli(&words("queue dead q")).run().ok().text().contains("0-1"));
+    assert_eq!(cluster.cli(&words("consume t --group g --until-end")).run().ok().text(), "2\n");
+
+    // A coordinator that starts after a deletion cannot tell it from a loss.
+    cluster.cli(&words("topic delete t --purge")).run().ok();
+    cluster.coordinator(1).stop();
+    cluster.coordinator(1).start();
+    eventually("the deleted topic is left out", || {
+        let group = group_json(&cluster.bootstrap(), "g")?;
+        group["partitions"].as_array()?.is_empty().then_some(())
+    });
+    cluster.cli(&words("queue dead q")).run().ok();
 }

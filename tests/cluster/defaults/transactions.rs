@@ -1,18 +1,22 @@
 //! A transaction with a refused write cannot commit, and only a broker that knows says "not found".
 
 use crate::harness::{
-    Api, Cluster, Dev, Setup, Transactional, committed_values, eventually, records, refused, repeated,
+    Api, Cluster, Commands, Dev, Setup, Transactional, committed_values, eventually, records, refused,
+    repeated, within,
 };
 use crate::schemas::{numbered, register};
-use futures_util::{StreamExt, stream};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt, stream};
 use std::fs;
-use thalweg_core::ErrorCode;
+use std::pin::pin;
+use std::time::Duration;
 use thalweg_proto::error::{ITEM_ERRORS_HEADER, ITEM_ERRORS_IN_RESPONSE};
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::v1::produce_stream_ack::Outcome;
 use thalweg_proto::v1::produce_stream_response::Event;
 use thalweg_proto::v1::schema_service_client::SchemaServiceClient;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
 use tonic::{Request, Status};
 
 const TOPIC: &str = "ledger";
@@ -59,7 +63,14 @@ async fn each_kind_of_refusal_aborts_its_transaction_and_no_other() {
     let dev = Dev::start();
     let api = Api::connect(&dev).await;
     let mut producer = begin(&api).await;
-    let changes: [fn(&mut v1::ProduceRequest); 7] = [
+    let changes: [fn(&mut v1::ProduceRequest); 11] = [
+        |write| write.producer = None,
+        |write| write.producer.as_mut().unwrap().producer_id = -1,
+        |write| write.producer.as_mut().unwrap().producer_epoch = i32::MAX,
+        |write| {
+            write.producer = None;
+            write.payload = Some(Payload::RecordBatch("no batch".into()));
+        },
         |write| write.payload = Some(Payload::Records(records(&[&too_large()]))),
         |write| write.topic = "missing".to_owned(),
         |write| write.partition = Some(2),
@@ -87,17 +98,38 @@ async fn only_a_retry_of_all_refused_records_replaces_them() {
     let dev = Dev::start();
     let api = Api::connect(&dev).await;
     let mut producer = begin(&api).await;
-    producer.write(TOPIC, 1, &["a", &too_large()]).await.unwrap_err();
-    producer.write(TOPIC, 1, &["a"]).await.unwrap();
-    assert_aborts(&mut producer, "partition 1 of topic \"ledger\"").await;
+    let delay = Some(v1::Delay { due: Some(v1::delay::Due::AfterMs(3_600_000)), ..Default::default() });
+    let delayed = |producer: &Transactional, value: &str| v1::ProduceRequest {
+        delay: delay.clone(),
+        ..credit(producer, &[value])
+    };
+    let refuse = async |write| {
+        api.produce(v1::ProduceRequest { acks: v1::Acks::Leader.into(), ..write }).await.unwrap_err();
+    };
+    let accept = async |write: v1::ProduceRequest| {
+        repeated(async || api.producer.clone().produce(write.clone()).await).await.unwrap();
+    };
+    for next in [&["a"][..], &["a", "c"], &["b", "a"], &["c", "d", "e"]] {
+        refuse(credit(&producer, &["a", "b"])).await;
+        producer.write(TOPIC, 1, next).await.unwrap();
+        assert_aborts(&mut producer, "partition 1 of topic \"ledger\"").await;
+    }
 
-    producer.write(TOPIC, 1, &["a", &too_large()]).await.unwrap_err();
+    // The retry comes too late, and is answered as a duplicate of the other record.
+    refuse(credit(&producer, &["a"])).await;
+    accept(credit(&producer, &["b"])).await;
+    accept(credit(&producer, &["a"])).await;
+    assert_aborts(&mut producer, "partition 1").await;
+
+    refuse(delayed(&producer, "later")).await;
+    accept(delayed(&producer, "other")).await;
+    assert_aborts(&mut producer, "delayed records for partition 1").await;
+
+    refuse(credit(&producer, &["a", "b"])).await;
     producer.write(TOPIC, 1, &["a"]).await.unwrap();
     producer.write(TOPIC, 1, &["b"]).await.unwrap();
-    let delay = Some(v1::Delay { due: Some(v1::delay::Due::AfterMs(3_600_000)), ..Default::default() });
-    let delayed = |value: &str| v1::ProduceRequest { delay: delay.clone(), ..credit(&producer, &[value]) };
-    api.produce(delayed(&too_large())).await.unwrap_err();
-    repeated(async || api.producer.clone().produce(delayed("later")).await).await.unwrap();
+    refuse(delayed(&producer, "later")).await;
+    accept(delayed(&producer, "later")).await;
     producer.commit().await.unwrap();
     assert_eq!(committed_values(&api, TOPIC, 1).await, ["a", "b"]);
 }
@@ -134,7 +166,7 @@ async fn a_refused_offset_must_be_replaced_by_one_for_its_partition() {
     let dev = Dev::start();
     let api = Api::connect(&dev).await;
     let mut producer = begin(&api).await;
-    let add = async |producer: &Transactional, offsets: &[(i32, i64)]| {
+    let offsets_request = |producer: &Transactional, offsets: &[(i32, i64)]| {
         let offset = |&(partition, offset): &(i32, i64)| v1::OffsetToCommit {
             topic: TOPIC.to_owned(),
             partition,
@@ -142,7 +174,7 @@ async fn a_refused_offset_must_be_replaced_by_one_for_its_partition() {
             ..Default::default()
         };
         let offsets = offsets.iter().map(offset).collect();
-        let request = v1::AddOffsetsRequest {
+        v1::AddOffsetsRequest {
             transactional_id: producer.transactional_id.clone(),
             producer_id: producer.producer_id,
             producer_epoch: producer.producer_epoch,
@@ -151,12 +183,25 @@ async fn a_refused_offset_must_be_replaced_by_one_for_its_partition() {
                 offsets,
                 ..Default::default()
             }),
-        };
+        }
+    };
+    let add = async |producer: &Transactional, offsets: &[(i32, i64)]| {
+        let request = offsets_request(producer, offsets);
         repeated(async || api.transactions.clone().add_offsets(request.clone()).await).await
     };
     add(&producer, &[(1, -5)]).await.unwrap_err();
     add(&producer, &[(0, 0)]).await.unwrap();
     assert_aborts(&mut producer, "the offset of group \"billing\" for partition 1").await;
+
+    // Requests that are refused before their offsets are looked at.
+    let changes: [fn(&mut v1::AddOffsetsRequest); 2] =
+        [|request| request.producer_id = -1, |request| request.commit.as_mut().unwrap().member_epoch = 1];
+    for change in changes {
+        let mut request = offsets_request(&producer, &[(1, 0)]);
+        change(&mut request);
+        api.transactions.clone().add_offsets(request).await.unwrap_err();
+        assert_aborts(&mut producer, "the offset of group \"billing\" for partition 1").await;
+    }
 
     add(&producer, &[(1, -5)]).await.unwrap_err();
     add(&producer, &[(1, 0)]).await.unwrap();
@@ -199,14 +244,100 @@ async fn refusals_count_at_every_broker_and_while_coordinators_change() {
     cluster.coordinator(coordinators[0]).start();
     assert_aborts(&mut producer, "partition 1").await;
 
-    producer.write(TOPIC, 0, &["debit"]).await.unwrap();
-    cluster.coordinator(coordinators[0]).kill();
-    api.produce(v1::ProduceRequest { timeout_ms: 200, ..credit(&producer, &["b"]) }).await.unwrap_err();
-    cluster.coordinator(coordinators[0]).start();
-    assert_aborts(&mut producer, "partition 1").await;
-
     assert!(committed_values(&api, TOPIC, 0).await.is_empty());
     assert_eq!(committed_values(&api, TOPIC, 1).await, ["a"]);
+}
+
+/// Sends one write on a stream, and returns the code of its ack.
+async fn refusal_on_stream(api: &Api, write: v1::ProduceRequest) -> ErrorCode {
+    let requests = stream::iter([v1::ProduceStreamRequest { produce: Some(write), ..Default::default() }]);
+    let responses = api.producer.clone().produce_stream(requests).await.unwrap().into_inner();
+    match responses.skip(1).next().await.unwrap().unwrap().event {
+        Some(Event::Ack(v1::ProduceStreamAck { outcome: Some(Outcome::Error(error)), .. })) => {
+            ApiError::from_proto(&error).code
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn no_refusal_is_sent_before_a_coordinator_has_stored_it() {
+    let mut cluster = Cluster::with_groups();
+    let api = cluster.api(1).await;
+    begin(&api).await;
+    let other = cluster.api(2).await;
+    let mut producers = Vec::new();
+    for id in ["retriable", "permanent", "stream"] {
+        let mut producer = Transactional::open(&api, id).await;
+        producer.write(TOPIC, 0, &["debit"]).await.unwrap();
+        producers.push(producer);
+    }
+    let coordinators = cluster.coordinator_ids();
+    coordinators.iter().for_each(|id| cluster.coordinator(*id).kill());
+
+    let short = |index: usize| v1::ProduceRequest { timeout_ms: 200, ..credit(&producers[index], &["a"]) };
+    let to_missing = |index| v1::ProduceRequest { topic: "missing".to_owned(), ..short(index) };
+    let unary = async |write| error_of(other.producer.clone().produce(write).await).code;
+    let mut refusals = FuturesUnordered::from_iter([
+        unary(to_missing(0)).boxed_local(),
+        unary(v1::ProduceRequest { producer: None, ..short(1) }).boxed_local(),
+        refusal_on_stream(&other, to_missing(2)).boxed_local(),
+    ]);
+    let early = tokio::time::timeout(Duration::from_secs(2), refusals.next()).await;
+    assert!(early.is_err(), "{early:?}");
+    cluster.coordinator(coordinators[0]).start();
+    let mut codes: Vec<_> = within("the refusals", refusals.collect()).await;
+    codes.sort_by_key(|code| *code == ErrorCode::UnknownTopic);
+    assert_eq!(codes, [ErrorCode::InvalidRequest, ErrorCode::UnknownTopic, ErrorCode::UnknownTopic]);
+
+    // The broker that has refused the writes is not needed for the aborts.
+    cluster.broker(2).kill();
+    for producer in &mut producers {
+        assert_aborts(producer, "partition 1").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn a_stopping_broker_reports_the_writes_that_it_interrupts() {
+    let mut cluster = Cluster::with_groups();
+    begin(&cluster.api(1).await).await;
+    cluster.ok("topic create offline --partitions 2 --replication-factor 1");
+    let owner = cluster.await_in_sync("offline")[1].leader;
+    // The partition must stay with its owner.
+    cluster.ok("cluster balancer pause");
+    cluster.join_broker(4, &[]);
+    let api = cluster.api(owner % 3 + 1).await;
+    cluster.broker(owner).stop();
+    let mut producer = Transactional::open(&api, "transfer").await;
+    producer.write(TOPIC, 0, &["debit"]).await.unwrap();
+
+    // The write waits for a leader.
+    let request = v1::ProduceRequest { topic: "offline".to_owned(), ..credit(&producer, &["credit"]) };
+    let mut service = cluster.api(4).await.producer;
+    let mut write = pin!(service.produce(request));
+    tokio::time::timeout(Duration::from_secs(1), &mut write).await.unwrap_err();
+    cluster.broker(4).stop();
+    write.await.unwrap_err();
+    assert_aborts(&mut producer, "partition 1 of topic \"offline\"").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
+async fn a_cancelled_write_counts_as_refused() {
+    let mut cluster = Cluster::with_groups();
+    let api = cluster.api(1).await;
+    let mut producer = begin(&api).await;
+    let coordinators = cluster.coordinator_ids();
+    coordinators.iter().for_each(|id| cluster.coordinator(*id).kill());
+
+    // The write waits for a coordinator, to add its partition to the transaction.
+    let mut service = api.producer.clone();
+    let write = service.produce(credit(&producer, &["credit"]));
+    tokio::time::timeout(Duration::from_secs(2), write).await.unwrap_err();
+    cluster.coordinator(coordinators[0]).start();
+    assert_aborts(&mut producer, "partition 1").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

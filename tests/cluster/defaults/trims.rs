@@ -1,12 +1,15 @@
 //! A trim is confirmed only when no crash can bring its records back.
 
-use crate::harness::{Cluster, Setup, eventually, refused, within};
+use crate::harness::{
+    Cluster, Setup, Transactional, committed_values, copy_folder, eventually, records, refused, within,
+};
 use crate::{kafka, tiered};
 use kafka_wire::DeleteRecordsRequest;
 use kafka_wire::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use thalweg_core::ErrorCode;
 use thalweg_proto::v1;
 use thalweg_tests::kafka_message as message;
+use thalweg_types::ErrorCode;
+use thalweg_types::message_id::ID_HEADER;
 use tonic::{Code, Status};
 
 /// The first record that the trims keep.
@@ -96,4 +99,103 @@ async fn a_trim_needs_enough_replicas_and_the_others_store_it_before_they_are_in
     cluster.broker(followers[1]).start();
     cluster.await_in_sync("t");
     assert_stored_everywhere(&cluster, "t");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_follower_stores_the_trim_before_it_joins_a_leader_that_cannot_commit_alone() {
+    let mut cluster = start(&["t"]);
+    let leader = leader_of(&cluster, "t");
+    let followers = Vec::from_iter(cluster.broker_ids().into_iter().filter(|broker| *broker != leader));
+    cluster.broker(followers[0]).stop();
+    cluster.await_topic("t", "one follower has left", |partitions| partitions[0].isr.len() == 2);
+    trim(&cluster, leader, "t").await.unwrap();
+    cluster.broker(followers[1]).stop();
+    cluster.await_topic("t", "only the leader is in sync", |partitions| partitions[0].isr.len() == 1);
+    // The leader's next epoch begins above the high watermark.
+    cluster.cli_at(leader, &["produce", "t", "--acks", "1"]).input("uncommitted\n").run().ok();
+    cluster.broker(leader).stop();
+    cluster.broker(leader).start();
+
+    cluster.broker(followers[0]).start();
+    cluster.await_topic("t", "the follower is back", |partitions| partitions[0].isr.len() == 2);
+    assert!(has_stored_start(&cluster, followers[0], "t"));
+}
+
+/// One record, whose value is also its message id.
+fn with_id(id: &str) -> v1::RecordSet {
+    let mut set = records(&[id]);
+    let value = Some(id.to_owned().into());
+    set.records[0].headers.push(v1::Header { key: ID_HEADER.to_owned(), value, ..Default::default() });
+    set
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_follower_of_a_crashed_leader_keeps_the_ids_of_a_transaction_that_spans_a_trim() {
+    let controller_flags = vec!["--offsets-topic-partitions", "1", "--transactions-topic-partitions", "1"];
+    let setup = Setup { controllers: 1, coordinators: 1, controller_flags, ..Setup::default() };
+    let mut cluster = Cluster::start_with(setup);
+    cluster.create_topic("t", 1, &[]);
+    let leader = leader_of(&cluster, "t");
+    let followers = Vec::from_iter(cluster.broker_ids().into_iter().filter(|broker| *broker != leader));
+    let api = cluster.api(leader).await;
+    let mut producer = Transactional::open(&api, "spanning").await;
+    for offset in 0..=START {
+        producer.write_records("t", 0, with_id(&format!("id-{offset}"))).await.unwrap();
+    }
+
+    // This follower misses the marker, and will get it several messages after the new start.
+    cluster.broker(followers[0]).stop();
+    let large = "x".repeat(900_000);
+    for _ in 0..4 {
+        producer.write("t", 0, &[&large]).await.unwrap();
+    }
+    producer.commit().await.unwrap();
+    assert_eq!(committed_values(&api, "t", 0).await.len(), 12);
+    trim(&cluster, leader, "t").await.unwrap();
+    cluster.broker(followers[1]).stop();
+    cluster.await_topic("t", "only the leader is in sync", |partitions| partitions[0].isr.len() == 1);
+    // A crash loses the latest high watermark, and the leader cannot raise it again alone.
+    cluster.broker(leader).stop();
+    std::fs::remove_file(cluster.broker_dir(leader).join("replication-offset-checkpoint")).unwrap();
+    cluster.broker(leader).start();
+
+    cluster.broker(followers[0]).start();
+    cluster.await_topic("t", "the follower is back", |partitions| partitions[0].isr.len() == 2);
+    cluster.broker(leader).stop();
+    cluster.broker(followers[1]).start();
+    cluster.await_topic("t", "the follower leads", |partitions| {
+        partitions[0].leader == followers[0] && partitions[0].isr.len() == 2
+    });
+    let api = cluster.api(followers[0]).await;
+    let payload = Some(v1::produce_request::Payload::Records(with_id("id-0")));
+    let repeat = v1::ProduceRequest { topic: "t".into(), partition: Some(0), payload, ..Default::default() };
+    let response = api.produce(repeat).await.unwrap();
+    assert_eq!(response.results[0].base_offset, 0, "{response:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_leader_with_an_old_disk_follows_a_trim_of_all_records() {
+    let mut cluster = start(&["t"]);
+    let leader = leader_of(&cluster, "t");
+    let folder = cluster.broker_dir(leader);
+    copy_folder(&folder, &folder.with_extension("copy"));
+    cluster.cli(&["produce", "t"]).input("record\n".repeat(10)).run().ok();
+    cluster.cli(&["topic", "trim", "t", "--offset", "20"]).run().ok();
+
+    // The leader stops last, so it leads again.
+    let followers = Vec::from_iter(cluster.broker_ids().into_iter().filter(|id| *id != leader));
+    for id in followers.iter().chain([&leader]) {
+        cluster.broker(*id).stop();
+    }
+    copy_folder(&folder.with_extension("copy"), &folder);
+    for id in [&leader].into_iter().chain(&followers) {
+        cluster.broker(*id).start();
+    }
+    cluster.await_in_sync("t");
+    cluster.cli(&["produce", "t"]).input("new\n").run().ok();
+    let read = cluster.cli(&["consume", "t", "--until-end", "--format", "%o %s\n"]).run().ok();
+    assert_eq!(read.text(), "20 new\n");
 }

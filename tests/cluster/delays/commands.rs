@@ -63,7 +63,7 @@ fn records_wait_across_a_kill_and_come_in_the_order_of_their_times() {
     let left = waiting(dev.cli(&[]), "t");
     assert_eq!(texts(&left, "delay_id"), [&ids[0], &ids[2], "far"]);
     assert_eq!((&left[2]["key"], header(&left[2], "a")), (&json!("k"), "b".to_owned()));
-    assert!(dev.cli(&["delayed", "cancel", "t", "pair"]).run().ok().text().contains("no such record"));
+    dev.cli(&["delayed", "cancel", "t", "pair"]).run().refused(&["no record waits"]);
 
     dev.cli(&["produce", "t", "--delay", "367d"]).input("x\n").run().refused(&["366 days"]);
     dev.cli(&["produce", "t", "--deliver-at", "1900000000"]).input("x\n").run().usage_error(&["not seconds"]);
@@ -128,6 +128,19 @@ fn the_checks_of_a_topic_apply_at_the_write_and_its_deletion_leaves_a_trace() {
     assert_eq!(texts(&waiting(dev.cli(&[]), "t"), "value"), ["new"]);
 }
 
+#[test]
+fn the_repeat_of_a_cancelled_write_is_told_to_use_another_id() {
+    let dev = Dev::start();
+    dev.cli(&["topic", "create", "t", "--partitions", "1"]).run().ok();
+    let write = |id: &str| {
+        dev.cli(&["produce", "t", "--delay", "1h", "--delay-id", "r", "--message-id", id]).input("x\n").run()
+    };
+    write("first").ok();
+    dev.cli(&["delayed", "cancel", "t", "r"]).run().ok();
+    write("first").refused(&["cancelled or replaced", "another --message-id"]);
+    write("second").ok();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn http_delays_lists_and_cancels() {
     let web = Web::free();
@@ -152,7 +165,10 @@ async fn http_delays_lists_and_cancels() {
     );
     let cancel =
         async |query: &str| web.call(&format!("DELETE /topics/t/delayed?{query}"), &[], "").await.json();
-    assert_eq!(cancel(&format!("id={}&id={}", ids[3], ids[4])).await, json!({"cancelled": 2, "too_late": 0}));
+    assert_eq!(
+        cancel(&format!("id={}&id={}", ids[3], ids[4])).await,
+        json!({"cancelled": 2, "too_late": 0, "missing_ids": []})
+    );
     assert_eq!(cancel("all").await["cancelled"], 28);
 
     let past = web

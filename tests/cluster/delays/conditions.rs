@@ -7,7 +7,7 @@ use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use thalweg_client::{Client, ProducerConfig, ReaderConfig, Record, Start};
-use thalweg_core::{Offset, PartitionId};
+use thalweg_types::{Offset, PartitionId};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_records_that_count_or_may_count_are_a_conflict() {

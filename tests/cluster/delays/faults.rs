@@ -6,11 +6,11 @@ use crate::kafka::connect;
 use bytes::Bytes;
 use std::fs;
 use thalweg_client::{Client, Delay, ProducerConfig, Record, Timestamp};
-use thalweg_core::batch::ProducerStamp;
-use thalweg_core::{ProducerEpoch, ProducerId, Sequence};
 use thalweg_proto::internal::v1::{AppendDueRequest, StoreDelayedRequest};
 use thalweg_proto::v1;
 use thalweg_tests::kafka::{codes, produce_request};
+use thalweg_types::batch::ProducerStamp;
+use thalweg_types::{ProducerEpoch, ProducerId, Sequence};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
@@ -59,7 +59,11 @@ async fn start_with_one_shard(brokers: i32) -> (Cluster, Api) {
     let cluster = Cluster::start_with(Setup {
         controllers: 1,
         brokers,
-        controller_flags: vec!["--offsets-topic-partitions=1", "--offsets-topic-replication-factor=1"],
+        controller_flags: vec![
+            "--offsets-topic-partitions=1",
+            "--offsets-topic-replication-factor=1",
+            "--auto-balance=false",
+        ],
         broker_flags: vec!["--kafka-listen", "127.0.0.1:0"],
         ..Setup::default()
     });
@@ -98,11 +102,11 @@ async fn a_batch_that_its_producer_may_renumber_stores_no_delayed_record() {
 
     cluster.broker(follower).freeze();
     write(0, 0, None, 100).await.unwrap_err();
-    write(0, 1, Some("3600000"), 500).await.unwrap_err();
+    write(0, 1, Some("1h"), 500).await.unwrap_err();
     cluster.broker(follower).thaw();
     cluster.await_in_sync("t");
     // A producer does this if a failover has lost its first batch, and that batch has timed out.
-    write(1, 0, Some("3600000"), 30_000).await.unwrap();
+    write(1, 0, Some("1h"), 30_000).await.unwrap();
     assert_eq!(waiting(cluster.cli(&[]), "t").len(), 1);
 }
 
@@ -205,7 +209,7 @@ fn records_wait_through_compaction_and_the_loss_of_the_controller() {
         .flat_map(|shard| segments(&dev.data_dir().join("logs"), "__delayed", shard).into_iter().take(1));
     let folders = Vec::from_iter(shards.map(|segment| segment.parent().unwrap().to_owned()));
     eventually("the delivered records have left the shard", || {
-        dev.cli(&["delayed", "cancel", "t", "rolls the segments"]).run().ok();
+        dev.cli(&["delayed", "cancel", "t", "rolls the segments"]).run().refused(&["no record waits"]);
         let files = folders.iter().flat_map(|folder| fs::read_dir(folder).unwrap()).flatten();
         let logs = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "log"));
         (logs.filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>() < 500_000).then_some(())

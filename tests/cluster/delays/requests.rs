@@ -4,14 +4,14 @@ use super::{delivered, now_ms, texts, waiting};
 use crate::harness::{Api, Dev, records, refused, within};
 use crate::kafka::connect;
 use bytes::Bytes;
-use thalweg_core::batch::{BatchBuilder, BatchIter, Header, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::{ErrorCode, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use thalweg_proto::v1;
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::v1::produce_stream_ack::Outcome;
 use thalweg_proto::v1::produce_stream_response::Event;
 use thalweg_tests::kafka::{self, code, codes};
+use thalweg_types::batch::{BatchBuilder, BatchIter, Header, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::{ErrorCode, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use tonic::Code;
 
 fn request(values: &[&str], after_ms: Option<u64>) -> v1::ProduceRequest {
@@ -130,7 +130,7 @@ async fn a_header_delays_records_of_kafkas_producers_and_a_consumer_and_a_queue_
     assert_eq!(write(&api, "other", 0, &[("at once", Some("1h"))]).await, [0; 0]);
     assert_eq!(api.values("other", 0).await, [b"at once"]);
 
-    let mixed = [("far", Some("1h")), ("a", None), ("far too", Some("3600000"))];
+    let mixed = [("far", Some("1h")), ("a", None), ("far too", Some("3600000ms"))];
     for _ in 0..2 {
         assert_eq!(write(&api, "t", 0, &mixed).await, [0; 0]);
         assert_eq!(write(&api, "t", 3, &[("only", Some("2h"))]).await, [0; 0]);

@@ -6,10 +6,10 @@ use crate::harness::{Api, Cluster, Dev, Setup};
 use crate::http::Web;
 use std::time::Duration;
 use thalweg_client::{Client, Delay, Header, ProducerConfig, Record, Timestamp};
-use thalweg_core::ErrorCode;
 use thalweg_proto::v1::delay_service_client::DelayServiceClient;
 use thalweg_proto::v1::reschedule_delayed_records_request::Due;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 

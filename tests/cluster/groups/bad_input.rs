@@ -3,8 +3,8 @@
 
 use crate::harness::{Api, Cluster, Dev, Member, Setup, await_group, within};
 use std::time::Duration;
-use thalweg_core::ErrorCode;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
 use tonic::{Code, Response, Status};
 
 const GROUP: &str = "g";

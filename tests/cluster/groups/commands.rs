@@ -90,7 +90,7 @@ fn offsets_change_only_with_execute() {
     assert_eq!(after(&reset(&["--shift-by", "-3", "--topic", "t:1", "--execute"])), [7]);
     assert_eq!(offsets(&bootstrap), [Some(10), Some(7)]);
     assert_eq!(read(&dev, &[]), 3);
-    assert_eq!(after(&reset(&["--to-offset", "100", "--execute"])), [10, 10], "offsets stay in the log");
+    assert_eq!(after(&reset(&["--shift-by", "100", "--execute"])), [10, 10], "offsets stay in the log");
     assert_eq!(after(&reset(&["--to-offset", "4", "--topic", "t", "--execute"])), [4, 4]);
     assert_eq!(after(&reset(&["--to-latest"])), [10, 10]);
     assert_eq!(after(&reset(&["--by-duration", "1h"])), [0, 0]);
@@ -101,7 +101,9 @@ fn offsets_change_only_with_execute() {
     let ahead = ["group", "reset-offsets", "to-come", "--to-offset", "8", "--topic", "t:0", "--execute"];
     dev.cli(&ahead).run().ok();
     let consume = ["consume", TOPIC, "--group", "to-come", "--max-records", "2"];
-    assert_eq!(dev.cli(&consume).run().ok().text(), "0.8\n0.9\n");
+    // The other partition has no offset, and must not deliver its records first.
+    let consumed = dev.cli(&consume).args(["--auto-offset-reset", "latest"]).run().ok();
+    assert_eq!(consumed.text(), "0.8\n0.9\n");
 }
 
 #[test]

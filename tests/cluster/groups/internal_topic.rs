@@ -2,8 +2,8 @@
 
 use crate::harness::{Api, Dev};
 use serde_json::Value;
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
 
 const INTERNAL: &str = "__consumer_offsets";
 

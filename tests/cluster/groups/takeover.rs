@@ -3,9 +3,10 @@
 
 use crate::harness::{Cluster, await_group, eventually, within};
 use std::time::{Duration, Instant};
-use thalweg_core::group::{GroupId, shard_of};
 use thalweg_proto::v1;
 use thalweg_proto::v1::group_service_client::GroupServiceClient;
+use thalweg_types::group::GroupId;
+use thalweg_types::shard::shard_of;
 use tonic::transport::Channel;
 
 const GROUP: &str = "served";
@@ -32,6 +33,8 @@ async fn takeover() {
     let rounds = number("THALWEG_GROUP_KILL_ROUNDS", 1);
     let offsets = number("THALWEG_GROUP_OFFSETS", OFFSETS);
     cluster.create_topic(TOPIC, PARTITIONS.unsigned_abs(), &[]);
+    let one_for_each_round = "record\n".repeat(rounds);
+    cluster.cli(&["produce", TOPIC, "--partition", "0"]).input(one_for_each_round).run().ok();
     let api = cluster.api(1).await;
     let shard = shard_of(&GroupId::new(GROUP).unwrap(), 8);
     let mut names = (0u64..).map(|n| format!("group-{n}"));

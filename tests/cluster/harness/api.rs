@@ -4,7 +4,6 @@ use super::dev::Dev;
 use bytes::Bytes;
 use std::future::Future;
 use std::time::Duration;
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
 use thalweg_proto::v1::{
     self, admin_service_client::AdminServiceClient, cluster_service_client::ClusterServiceClient,
@@ -12,6 +11,7 @@ use thalweg_proto::v1::{
     produce_request::Payload, producer_service_client::ProducerServiceClient,
     transaction_service_client::TransactionServiceClient,
 };
+use thalweg_types::ErrorCode;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 

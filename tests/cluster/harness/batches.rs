@@ -1,9 +1,9 @@
 //! Encodes record batches for tests.
 
 use bytes::Bytes;
-use thalweg_core::batch::{BatchBuilder, HEADER_LEN, ProducerStamp, crc_of};
-use thalweg_core::compression::Compression;
-use thalweg_core::{ProducerEpoch, ProducerId, Sequence, Timestamp};
+use thalweg_types::batch::{BatchBuilder, HEADER_LEN, ProducerStamp, crc_of};
+use thalweg_types::compression::Compression;
+use thalweg_types::{ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 /// The timestamp of all batches.
 const TIME: Timestamp = Timestamp(1_750_000_000_000);

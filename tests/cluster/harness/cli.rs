@@ -22,6 +22,12 @@ pub fn program_under_test() -> PathBuf {
     path
 }
 
+/// The program of the last release.
+pub fn released_program() -> PathBuf {
+    let path = std::env::var_os("THALWEG_OLD_BINARY").expect("THALWEG_OLD_BINARY names a released version");
+    from_workspace(Path::new(&path)).canonicalize().expect("THALWEG_OLD_BINARY is a file")
+}
+
 /// Resolves a path relative to the workspace root. Cargo runs tests in the package's folder, but users type
 /// paths from the root.
 pub fn from_workspace(path: &Path) -> PathBuf {
@@ -75,7 +81,7 @@ impl Cli {
         Cli { command, input: Vec::new() }
     }
 
-    /// Creates a command of another version of the program.
+    /// Creates a command of another program, such as an older version.
     pub fn with_program(program: &Path, args: &[&str]) -> Cli {
         Cli { command: program_in(Some(program), None), input: Vec::new() }.args(args)
     }

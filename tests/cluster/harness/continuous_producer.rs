@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
-use thalweg_core::partitioner::partition_for_key;
+use thalweg_types::partitioner::partition_for_key;
 
 /// Number of different keys.
 const KEYS: u64 = 17;

@@ -109,6 +109,12 @@ impl Dev {
         Cli::new(args).args(["--bootstrap", &self.addr.to_string()])
     }
 
+    /// Creates a command of `thalweg-load` that uses this server.
+    pub fn load(&self, args: &[&str]) -> Cli {
+        let program = Path::new(env!("CARGO_BIN_EXE_thalweg-load-under-test"));
+        Cli::with_program(program, args).args(["--bootstrap", &self.addr.to_string()])
+    }
+
     /// Starts the server again with the same folder. The port may change.
     pub fn restart(&mut self) {
         self.launch(([127, 0, 0, 1], 0).into());

@@ -2,7 +2,7 @@
 
 use super::cli::Cli;
 use std::path::{Path, PathBuf};
-use thalweg_core::group::OFFSETS_TOPIC;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
 
 /// Returns the folder of a partition in the data folder of a `thalweg dev`.
 pub fn partition_dir(data_dir: &Path, topic: &str, partition: i32) -> PathBuf {

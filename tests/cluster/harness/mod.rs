@@ -32,7 +32,7 @@ pub use all_tiered::empty_disks;
 pub use api::{Api, fetch_request, records, refused, within};
 pub use batches::{batch, batch_of, reseal, stamped};
 pub use certificates::Certificates;
-pub use cli::{Cli, Output, from_workspace, program, program_under_test};
+pub use cli::{Cli, Output, from_workspace, program, program_under_test, released_program};
 pub use cluster::{Cluster, PartitionState, Setup, eventually};
 pub use commands::Commands;
 pub use continuous_producer::{Acknowledged, ContinuousProducer, Pace, Reading, read_all};

@@ -183,7 +183,7 @@ impl Drop for Store {
 
 /// A command for a tool, which is installed if it is missing.
 fn tool(name: &str) -> Command {
-    let found = Command::new(from_workspace(Path::new("scripts/tool")))
+    let found = Command::new(from_workspace(Path::new("tools/tool")))
         .arg(name)
         .stderr(Stdio::inherit())
         .output()

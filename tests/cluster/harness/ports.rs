@@ -2,7 +2,7 @@
 //!
 //! Several test processes run at the same time, and none may take the port of another's stopped server. So
 //! a process reserves a block of ports: it binds the block's first number as a UDP port until it exits.
-//! `scripts/servers.py` uses the same blocks.
+//! `tools/servers.py` uses the same blocks.
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::Range;

@@ -3,9 +3,9 @@
 use super::api::{Api, records, within};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
-use thalweg_core::Retriable;
 use thalweg_proto::ApiError;
 use thalweg_proto::v1::{self, TransactionOutcome, produce_request::Payload};
+use thalweg_types::Retriable;
 use tonic::{Response, Status};
 
 /// How long a call is repeated: for example until the coordinator of a new id is ready.

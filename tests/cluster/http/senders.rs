@@ -126,10 +126,10 @@ async fn cloud_events_and_trace_contexts_keep_their_attributes() {
     );
     let parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     let line = format!("traceparent: {parent}");
-    let traced = [&*line, "tracestate: a=b"];
+    let traced = [&*line, "tracestate: a=b", "baggage: tenant=small"];
     assert_eq!(
         stored_headers(&web, "", &traced, "v").await,
-        json!({"traceparent": parent, "tracestate": "a=b"})
+        json!({"traceparent": parent, "tracestate": "a=b", "baggage": "tenant=small"})
     );
     let own = r#"{"value": "v", "headers": [{"key": "traceparent", "value": "own"}]}"#;
     assert_eq!(stored_headers(&web, "input=json", &traced, own).await, json!({"traceparent": "own"}));

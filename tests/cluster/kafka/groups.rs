@@ -7,11 +7,11 @@ use kafka_wire::leave_group_request::MemberIdentity;
 use kafka_wire::offset_delete_request::OffsetDeleteRequestTopic;
 use kafka_wire::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_wire::{ConsumerGroupHeartbeatRequest, LeaveGroupRequest, OffsetDeleteRequest, OffsetFetchRequest};
-use thalweg_core::ErrorCode;
-use thalweg_core::group::classic::{ConsumerAssignment, ConsumerSubscription};
+use thalweg_group_rules::classic::{ConsumerAssignment, ConsumerSubscription};
 use thalweg_proto::v1;
 use thalweg_tests::kafka::{code, codes, commit_request, heartbeat_request, join_request, sync_request};
 use thalweg_tests::kafka_message as message;
+use thalweg_types::ErrorCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Partition 0 of the topic `t`, as a consumer's assignment.

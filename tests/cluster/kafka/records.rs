@@ -7,12 +7,12 @@ use kafka_wire::fetch_response::PartitionData;
 use kafka_wire::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_wire::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_wire::{FetchRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest, ProduceRequest};
-use thalweg_core::batch::{BatchIter, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::{ProducerEpoch, ProducerId, Sequence};
 use thalweg_proto::v1;
 use thalweg_tests::kafka::{code, fetch_request, produce_request};
 use thalweg_tests::kafka_message as message;
+use thalweg_types::batch::{BatchIter, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::{ProducerEpoch, ProducerId, Sequence};
 
 async fn produce(kafka: &mut Kafka, topic: &str, batch: Bytes) -> (i16, i64) {
     let answer = kafka.call(12, &produce_request(topic, 0, -1, batch)).await.unwrap();

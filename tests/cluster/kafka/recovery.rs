@@ -9,11 +9,11 @@ use kafka_wire::{ListOffsetsRequest, MetadataRequest, OffsetFetchRequest};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::time::Duration;
-use thalweg_core::Timestamp;
-use thalweg_core::batch::{BatchBuilder, BatchIter, ProducerStamp};
-use thalweg_core::compression::Compression;
 use thalweg_tests::kafka::{code, codes, commit_request, fetch_request, produce_request};
 use thalweg_tests::kafka_message as message;
+use thalweg_types::Timestamp;
+use thalweg_types::batch::{BatchBuilder, BatchIter, ProducerStamp};
+use thalweg_types::compression::Compression;
 
 /// Writes a batch with `acks=1`. Returns the error codes.
 async fn produce(kafka: &mut Kafka, topic: &str, batch: Bytes) -> Vec<i16> {

@@ -4,10 +4,10 @@ use super::{Kafka, connect};
 use crate::harness::{Api, Dev, batch};
 use kafka_wire::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use kafka_wire::{FetchRequest, FetchResponse};
-use thalweg_core::batch::BatchIter;
 use thalweg_proto::v1;
 use thalweg_tests::kafka::code;
 use thalweg_tests::kafka_message as message;
+use thalweg_types::batch::BatchIter;
 
 /// A session for the topic `t`.
 struct Session {

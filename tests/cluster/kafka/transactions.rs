@@ -12,14 +12,14 @@ use kafka_wire::{
 use kafka_wire_core::{KafkaDecode, KafkaEncode};
 use std::fmt::Debug;
 use std::time::Duration;
-use thalweg_core::batch::ProducerStamp;
-use thalweg_core::compression::Compression;
-use thalweg_core::{ProducerEpoch, ProducerId, Sequence};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::transaction_marker_service_client::TransactionMarkerServiceClient;
 use thalweg_proto::v1;
 use thalweg_tests::kafka::{code, codes};
 use thalweg_tests::{kafka, kafka_message as message};
+use thalweg_types::batch::ProducerStamp;
+use thalweg_types::compression::Compression;
+use thalweg_types::{ProducerEpoch, ProducerId, Sequence};
 
 /// The codes after which a client repeats a request.
 const RETRIABLE: [i16; 6] = [
@@ -391,6 +391,8 @@ async fn start_apart() -> (Cluster, Api) {
             "--offsets-topic-replication-factor=1",
             "--transactions-topic-partitions=1",
             "--transactions-topic-replication-factor=1",
+            // A broker that joins must get only the replicas that the test gives it.
+            "--auto-balance=false",
         ],
         broker_flags: vec!["--kafka-listen", "127.0.0.1:0"],
         ..Setup::default()

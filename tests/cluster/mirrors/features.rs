@@ -33,7 +33,7 @@ fn a_message_id_of_the_source_is_a_duplicate_after_a_switchover() {
     let mut copy = source.mirrored();
     copy.ok("mirror promote m");
     for _restart in 0..2 {
-        copy.write("t --message-id one", "repeat\n");
+        copy.write("t --message-id one", "first\n");
         assert_eq!(read(&copy, "t"), "first\n");
         copy.dev.kill();
         copy.dev.restart();

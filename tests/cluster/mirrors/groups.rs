@@ -26,6 +26,33 @@ async fn m10_an_offset_waits_for_the_records_that_were_written_before_it() {
 
 #[test]
 #[ignore = "slow"]
+fn an_offset_waits_for_a_topic_that_cannot_be_copied() {
+    let source = Site::with_topic(&[]);
+    source.write("t", &numbers(0..10));
+    commit(&source, "g", 2);
+    let copy = source.mirrored();
+    await_committed(&copy, "g", 2);
+    let assert_waits = |reason: &str, old: i64| {
+        await_text(&copy, "mirror describe m", reason);
+        commit(&source, "g", old + 1);
+        eventually("several rounds have passed", || {
+            (copy.json("mirror describe m")["offsets_age_ms"].as_i64() > Some(3_000)).then_some(())
+        });
+        assert_eq!(committed(&copy, "g"), Some(old));
+        copy.ok("topic delete output");
+        await_committed(&copy, "g", old + 1);
+    };
+
+    copy.ok("topic create output --partitions 1");
+    source.ok("topic create output --partitions 1");
+    assert_waits("a topic with its name exists here", 2);
+    source.ok("topic delete output");
+    source.ok("topic create output --partitions 1");
+    assert_waits("which the source has created again", 3);
+}
+
+#[test]
+#[ignore = "slow"]
 fn m11_a_group_that_has_moved_keeps_its_own_commits() {
     let source = Site::with_topic(&[]);
     source.write("t", &numbers(0..10));

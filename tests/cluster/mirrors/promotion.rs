@@ -3,6 +3,8 @@
 use super::{Site, await_committed, await_copy, await_text, commit, first_topic, numbers, read};
 use crate::harness::{Api, Commands, Transactional, eventually, stamped};
 use serde_json::json;
+use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
 
 #[test]
 fn after_a_switchover_a_group_continues_at_its_next_record() {
@@ -51,17 +53,24 @@ async fn a_switchover_under_load_loses_no_acknowledged_record_and_waits_for_tran
     open.write("u", 0, &["committed"]).await.unwrap();
     let load = tokio::spawn(async move {
         let mut acknowledged = 0;
-        while api.produce_values("t", 0, &[&acknowledged.to_string()]).await.is_ok() {
-            acknowledged += 1;
+        loop {
+            match api.produce_values("t", 0, &[&acknowledged.to_string()]).await {
+                Ok(_) => acknowledged += 1,
+                Err(status) => return (acknowledged, ApiError::from_status(&status).unwrap()),
+            }
         }
-        acknowledged
     });
     await_text(&copy, "consume t --from-beginning --until-end", "9\n");
     assert!(copy.ok("mirror promote m --dry-run").contains("a transaction is open in topic u"));
     copy.command("mirror promote m --wait 1ms").run().refused(&["a transaction is open in topic u"]);
     open.commit().await.unwrap();
     copy.ok("mirror promote m");
-    assert_eq!(read(&copy, "t"), numbers(0..load.await.unwrap()));
+    let (acknowledged, error) = load.await.unwrap();
+    let copied = read(&copy, "t");
+    assert_eq!(copied, read(&source, "t"));
+    // The fence can interrupt a write that is stored. A refused write must not be stored.
+    let is_last_stored = error.code == ErrorCode::WriteInterrupted && copied == numbers(0..acknowledged + 1);
+    assert!(is_last_stored || copied == numbers(0..acknowledged), "{acknowledged}, {error}: {copied}");
     assert_eq!(read(&copy, "u --isolation read_committed"), "committed\n");
 }
 

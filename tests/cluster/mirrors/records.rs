@@ -5,8 +5,8 @@ use crate::harness::{Api, Commands, Store, Transactional, batch, eventually, ref
 use crate::http::Web;
 use crate::kafka;
 use crate::tiered::AT_ONCE;
-use thalweg_core::ErrorCode;
 use thalweg_tests::kafka::{fetch_request, produce_request};
+use thalweg_types::ErrorCode;
 
 /// The stored batches of the topic `t`.
 async fn batches(site: &Site) -> bytes::Bytes {

@@ -143,3 +143,42 @@ fn settings_are_checked() {
         dev.cli(&["queue", "configure", "q", flag, value]).run().refused(&[words]);
     }
 }
+
+#[test]
+fn no_command_removes_dead_jobs_as_a_side_effect() {
+    let dev = start("dead\nwaiting\n");
+    let run = |line: &str| dev.cli(&Vec::from_iter(line.split(' '))).run();
+    dev.cli(&["queue", "work", "q", "t", "-n", "1"]).args(["--", "sh", "-c", "exit 65"]).run().ok();
+    await_counts(&dev, [1, 0, 0, 1]);
+    run("queue reset q --to-latest --execute").ok();
+    await_counts(&dev, [0, 0, 0, 1]);
+    for line in [
+        "queue reset q --to-earliest --execute",
+        "queue delete q",
+        "group delete q",
+        "group delete-offsets q --topic t",
+    ] {
+        run(line).refused(&["dead records", "thalweg queue discard"]);
+    }
+    run("queue retry q").ok();
+    assert_eq!(run("queue work q t --until-end").ok().text(), "dead\n");
+    run("queue delete q").ok();
+}
+
+#[test]
+fn the_dead_jobs_of_a_deleted_topic_are_kept_until_they_are_discarded() {
+    let dev = start("dead\n");
+    let run = |line: &str| dev.cli(&Vec::from_iter(line.split(' '))).run();
+    dev.cli(&["queue", "work", "q", "t", "-n", "1"]).args(["--", "sh", "-c", "exit 65"]).run().ok();
+    await_counts(&dev, [0, 0, 0, 1]);
+    run("topic delete t").ok();
+    for line in ["queue delete q", "group delete q"] {
+        run(line).refused(&[
+            "topic that was deleted",
+            "queue discard QUEUE --all",
+            "thalweg queue describe q",
+        ]);
+    }
+    run("queue discard q --all").ok();
+    run("queue delete q").ok();
+}

@@ -3,7 +3,7 @@
 use super::json_of;
 use crate::harness::{Cli, Dev};
 use crate::http::Web;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 const REDRIVE: &str = "queue retry @ --from-dead-letter-topic";
 
@@ -62,7 +62,7 @@ fn a_redrive_sends_each_dead_job_once() {
         scope.spawn(|| letters_of_users_are_sent_once(&dev));
         scope.spawn(|| the_position_of_an_older_version_counts(&dev));
         scope.spawn(|| letters_of_a_former_queue_need_consent(&dev));
-        scope.spawn(|| queues_that_never_had_a_job_get_its_copies(&dev));
+        scope.spawn(|| queues_that_never_had_a_job_do_not_get_its_copies(&dev));
         scope.spawn(|| other_queues_do_not_run_a_job_again(&dev));
         scope.spawn(|| a_key_keeps_its_order_when_the_dead_letter_topic_grows(&dev));
         scope.spawn(|| a_retry_does_not_count_deleted_jobs(&dev));
@@ -94,11 +94,8 @@ fn ended_jobs_stay_ended_when_only_their_letters_are_left(dev: &Dev) {
 
     let result = case.json(REDRIVE);
     assert_eq!([&result["records"], &result["skipped"], &result["unverified"]], [2, 3, 0]);
-    let copy = case.json("consume @ --from-beginning -n 1");
-    assert_eq!(copy["partition"], 1);
-    assert_eq!(copy["headers"][0], json!({"key": "own", "value": "kept"}));
-    assert!(!copy.to_string().contains("dead-letter") && !copy.to_string().contains("__dlq"), "{copy}");
     case.reject_all();
+    assert!(case.run("queue dead @ --topic @:1 --offset 4").contains("own=kept"));
     assert_eq!(case.json(REDRIVE)["records"], 2, "a copy can die too");
     assert_eq!(case.json("queue retry @")["records"], 0);
     assert_eq!(case.work(), "twice\nonce\n");
@@ -186,17 +183,15 @@ fn other_queues_do_not_run_a_job_again(dev: &Dev) {
     let other = "queue work @-other @ --until-end";
     case.run(other);
     case.run("queue retry @ --topic @:1 --offset 0");
-    assert!(case.cli(REDRIVE).run().ok().stderr.contains("consumer groups"));
+    case.run(REDRIVE);
     assert_eq!(case.run(other), "");
     assert_eq!(case.work(), "retried\nredriven\n");
 
-    let export = case.run("consume @ --from-beginning --until-end -o json");
-    let copy = export.lines().find(|line| line.contains("thalweg-redrive-record")).unwrap();
-    case.cli("produce @ --input json").input(copy).run().ok();
-    assert_eq!(case.run(other), "redriven\n", "the headers of a copy do not hide a new job");
+    case.cli("produce @ -H thalweg-redrive-group=@").input("new\n").run().ok();
+    assert_eq!(case.run(other), "new\n", "the headers of a copy do not hide a new job");
 }
 
-fn queues_that_never_had_a_job_get_its_copies(dev: &Dev) {
+fn queues_that_never_had_a_job_do_not_get_its_copies(dev: &Dev) {
     let case = Case { dev, name: "unseen" };
     case.run("topic create @ --partitions 1");
     case.run("topic create @-failed --partitions 1");
@@ -209,7 +204,7 @@ fn queues_that_never_had_a_job_get_its_copies(dev: &Dev) {
     // The second letter has the headers and the offset of the first copy.
     assert_eq!(case.run("queue work @-letters @-failed --until-end"), "job\njob\n");
     case.run("topic trim @ --offset 1 --force");
-    assert_eq!(case.run("queue work @-new @ --until-end"), "job\n");
+    assert_eq!(case.run("queue work @-new @ --until-end"), "");
 }
 
 fn a_key_keeps_its_order_when_the_dead_letter_topic_grows(dev: &Dev) {

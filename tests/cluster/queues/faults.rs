@@ -3,8 +3,8 @@
 use super::{Queue, await_counts, json_of, start};
 use crate::harness::{Api, Cluster, Dev, eventually};
 use std::collections::BTreeSet;
-use thalweg_core::queue::settings::{DEAD_LETTER_TOPIC, FIRST_PAUSE, LOCK_DURATION};
 use thalweg_proto::v1::Outcome;
+use thalweg_types::queue::settings::{DEAD_LETTER_TOPIC, FIRST_PAUSE, LOCK_DURATION};
 
 #[test]
 #[ignore = "slow"]

@@ -3,8 +3,8 @@
 use super::{Queue, await_counts, start};
 use crate::harness::{Api, Dev, Store, Transactional, eventually, within};
 use crate::tiered;
-use thalweg_core::queue::settings::{FIRST_PAUSE, START};
 use thalweg_proto::v1::{OffsetSpec, Outcome};
+use thalweg_types::queue::settings::{FIRST_PAUSE, START};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_committed_records_are_delivered_and_counted() {

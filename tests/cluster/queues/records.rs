@@ -2,9 +2,9 @@
 
 use super::{Queue, await_counts, start};
 use crate::harness::{Api, refused};
-use thalweg_core::ErrorCode;
-use thalweg_core::queue::settings::{FIRST_PAUSE, LOCK_DURATION, MAX_LOCKS, ORDER_BY_KEY};
 use thalweg_proto::v1::Outcome;
+use thalweg_types::ErrorCode;
+use thalweg_types::queue::settings::{FIRST_PAUSE, LOCK_DURATION, MAX_LOCKS, ORDER_BY_KEY};
 use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread")]

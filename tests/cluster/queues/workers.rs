@@ -120,6 +120,9 @@ fn a_command_gets_headers_and_can_snooze_or_give_a_reason() {
     produce(&format!("traceparent={parent}"));
     assert_eq!(work(&dev, &[], "echo $TRACEPARENT").run().ok().text().trim(), parent);
 
+    produce("baggage=tenant=small");
+    assert_eq!(work(&dev, &[], "echo $BAGGAGE").run().ok().text().trim(), "tenant=small");
+
     produce(&format!("large={}", "x".repeat(100_000)));
     let snoozed = work(&dev, &["--snooze", "0.01s", "-n", "3"], "echo $QUEUE_DELIVERY; exit 75").run().ok();
     assert_eq!(snoozed.text(), "1\n1\n1\n");

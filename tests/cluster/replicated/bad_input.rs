@@ -1,16 +1,16 @@
 //! Invalid requests and settings that a cluster refuses without any other effect.
 
 use crate::harness::{Cluster, Setup, eventually, refused, within};
-use thalweg_core::ErrorCode;
 use thalweg_proto::internal::v1::controller_service_client::ControllerServiceClient;
 use thalweg_proto::internal::v1::{BrokerHeartbeatRequest, DescribeQuorumRequest};
 use thalweg_proto::v1;
+use thalweg_types::ErrorCode;
 use tonic::Code;
 
 fn reassign(topic: &str, replicas: &[i32]) -> v1::ReassignPartitionsRequest {
     let wanted =
         v1::PartitionReassignment { topic: topic.to_owned(), partition: 0, replicas: replicas.to_vec() };
-    v1::ReassignPartitionsRequest { reassignments: vec![wanted], validate_only: false }
+    v1::ReassignPartitionsRequest { reassignments: vec![wanted], ..Default::default() }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -33,8 +33,13 @@ fn cluster_commands_report_all_problems() {
         let health = cluster.cli(&["cluster", "health"]).run();
         (health.code == 1 && health.text().contains("broker 2 at ")).then_some(())
     });
-    let described = cluster.cli(&["cluster", "describe"]).run().ok().text();
-    assert!(described.contains("UnderReplicated: 6\tOffline: 0"), "{described}");
+    cluster.await_topic("t", "without broker 2 in sync", |partitions| {
+        partitions.iter().all(|one| !one.isr.contains(&2))
+    });
+    eventually("the partitions are counted as under-replicated", || {
+        let described = cluster.cli(&["cluster", "describe"]).run().ok().text();
+        described.contains("UnderReplicated: 6\tOffline: 0").then_some(())
+    });
     let topic = cluster.cli(&["topic", "describe", "t"]).run().ok().text();
     assert!(
         topic.lines().filter(|line| line.contains("Isr: ")).all(|line| !isr(line).contains(&"2")),

@@ -6,8 +6,8 @@ use std::fs;
 use std::io::Write;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use thalweg_core::batch::BatchHeader;
-use thalweg_core::group::OFFSETS_TOPIC;
+use thalweg_types::batch::BatchHeader;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
 
 const TOPIC: &str = "t";
 const RECORDS: usize = 400;

@@ -2,8 +2,8 @@
 
 use crate::harness::{Acknowledged, Cluster, ContinuousProducer, Pace, eventually, refused, within};
 use std::time::Duration;
-use thalweg_core::ErrorCode;
 use thalweg_proto::v1::{self, produce_request::Payload};
+use thalweg_types::ErrorCode;
 use tonic::Code;
 
 /// Value of a record that only the old leader has.

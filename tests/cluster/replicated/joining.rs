@@ -41,9 +41,7 @@ fn a_new_broker_gets_replicas_and_a_drained_one_can_be_removed() {
     // A broker can be unregistered only after it has stopped.
     cluster.cli(&["broker", "unregister", "1"]).run().refused(&["error: ", "hint: ", "drain"]);
     cluster.broker(1).stop();
-    eventually("a stopped broker can be unregistered", || {
-        (cluster.cli(&["broker", "unregister", "1"]).run().code == 0).then_some(())
-    });
+    cluster.cli(&["broker", "unregister", "1"]).run().ok();
     let known = cluster.describe_cluster();
     let ids: Vec<i64> =
         known["brokers"].as_array().unwrap().iter().filter_map(|one| one["id"].as_i64()).collect();

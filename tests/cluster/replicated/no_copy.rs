@@ -4,8 +4,8 @@
 use crate::harness::{self, Cluster, Setup, eventually};
 use std::fs;
 use std::path::Path;
-use thalweg_core::batch::BatchIter;
-use thalweg_core::group::OFFSETS_TOPIC;
+use thalweg_types::batch::BatchIter;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
 
 /// Records in each of the batches that [`produce`] writes.
 const BATCH: usize = 10;

@@ -4,12 +4,12 @@ use crate::harness::{Api, Cluster, Setup, Transactional, batch, fetch_request, f
 use crate::http::Web;
 use kafka_wire::fetch_response::PartitionData;
 use std::time::Duration;
-use thalweg_core::batch::BatchIter;
-use thalweg_core::{BrokerId, ErrorCode};
 use thalweg_proto::v1::fetch_stream_request::Command;
 use thalweg_proto::v1::partition_data::Data;
 use thalweg_proto::{ApiError, Detail, v1};
 use thalweg_tests::kafka::{self, KafkaConnection, code};
+use thalweg_types::batch::BatchIter;
+use thalweg_types::{BrokerId, ErrorCode};
 use tokio::net::TcpStream;
 use tokio_stream::StreamExt;
 

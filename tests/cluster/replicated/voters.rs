@@ -2,8 +2,8 @@
 
 use crate::harness::{Cluster, ContinuousProducer, Pace, Setup, eventually, refused};
 use std::time::Duration;
-use thalweg_core::ErrorCode;
 use thalweg_proto::v1;
+use thalweg_types::ErrorCode;
 use tonic::Code;
 
 #[test]

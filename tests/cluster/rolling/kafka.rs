@@ -30,6 +30,6 @@ pub fn gets_the_port(cluster: &mut Cluster) {
     };
     let (brokers, records) = eventually("the leader serves Kafka's protocol", || runtime.block_on(read()));
     assert_eq!(brokers, 3);
-    let first = thalweg_core::batch::BatchIter::new(&records).next().unwrap().unwrap();
+    let first = thalweg_types::batch::BatchIter::new(&records).next().unwrap().unwrap();
     assert_eq!(first.header.base_offset.get(), 0);
 }

@@ -2,7 +2,7 @@
 
 use super::load::{Load, Record};
 use super::{CALM, PARTITIONS, Process, TOPIC, WHOLE_AGAIN_MS, order, restart, server_of, setup, start};
-use crate::harness::{Certificates, Cli, Cluster, Reading, Setup, from_workspace, program_under_test};
+use crate::harness::{Certificates, Cli, Cluster, Reading, Setup, program_under_test, released_program};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::JoinHandle;
@@ -142,10 +142,9 @@ fn a_ca_is_replaced_without_an_error_for_clients() {
 }
 
 #[test]
-#[ignore = "needs a released version with access control in THALWEG_OLD_BINARY"]
+#[ignore = "needs a released version in THALWEG_OLD_BINARY"]
 fn a_secured_cluster_is_upgraded_without_an_error_for_clients() {
-    let old = std::env::var_os("THALWEG_OLD_BINARY").expect("THALWEG_OLD_BINARY names a released version");
-    let program = Some(from_workspace(old.as_ref()).canonicalize().expect("THALWEG_OLD_BINARY is a file"));
+    let program = Some(released_program());
     let certificates = Certificates::new();
     let admin = certificates.path("admin.token");
     std::fs::write(&admin, "the-administrators-token").unwrap();

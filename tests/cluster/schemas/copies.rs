@@ -33,13 +33,19 @@ async fn a_decoded_copy_keeps_the_version_and_the_message_of_each_record() {
 
     let lines = decoded(dev.cli(&["-o", "json"]), "events").text();
     let records = Value::from_iter(lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()));
-    dev.cli(&["produce", "copy", "--encode"]).input(&*format!("{lines}{records:#}")).run().ok();
+    dev.cli(&["produce", "copy", "--encode", "--input", "json"])
+        .input(&*format!("{lines}{records:#}"))
+        .run()
+        .ok();
     let answer = web.call("POST /topics/copy/records?encode&input=json", &[], &lines).await;
     assert_eq!(answer.status, 200);
     assert_eq!(stored(&dev, "copy"), stored(&dev, "events").repeat(3));
 
     let convert = |topic: &str, flags: &[&str]| {
-        dev.cli(&["produce", topic, "--subject", "shop.Placed"]).args(flags).input(&*lines).run()
+        dev.cli(&["produce", topic, "--subject", "shop.Placed", "--input", "json"])
+            .args(flags)
+            .input(&*lines)
+            .run()
     };
     convert("t", &[]).refused(&["line 1", "does not have", "--schema-version"]);
     convert("copy", &["--schema-version", "1"]).refused(&["not in subject \"shop.Paid\""]);
@@ -85,4 +91,19 @@ async fn input_can_be_formatted_be_an_array_and_have_any_line_end() {
     assert_eq!(web.call("POST /topics/log/records?encode&input=json", &[], undecoded).await.status, 400);
     produce("log", &[], "[info] a {\r\nb\r\n").ok();
     assert_eq!(decoded(dev.cli(&[]), "log").text(), "\"[info] a {\"\n\"b\"\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeat_is_recognised_although_a_newer_schema_encodes_it() {
+    let (dev, api, web) = start(&[]).await;
+    api.create_topic("events", 1, &[]).await;
+    let first = r#"syntax = "proto3"; message Paid { string id = 1; }"#;
+    let lines = "{\"id\": \"a\"}\n{\"id\": \"b\"}\n";
+    for schema in [first, &first.replace("= 1;", "= 1; int32 n = 2;")] {
+        register_protobuf(&dev, "events-value", schema);
+        dev.cli(&["produce", "events", "--encode", "--message-id", "file"]).input(lines).run().ok();
+        let request = "POST /topics/events/records?encode&input=lines&message_id=request";
+        assert_eq!(web.call(request, &[], lines).await.status, 200);
+    }
+    assert_eq!(decoded(dev.cli(&[]), "events").text().lines().count(), 4);
 }

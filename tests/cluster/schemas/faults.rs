@@ -1,14 +1,15 @@
 //! An id names one schema, whatever fails.
 
 use super::{numbered, register, text_of, try_register};
-use crate::harness::{Cluster, Dev, Setup, copy_folder, eventually, segments};
+use crate::harness::{Cluster, Dev, Setup, copy_folder, eventually, segments, within};
+use crate::http::Web;
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::sync::Mutex;
-use thalweg_core::ErrorCode;
 use thalweg_proto::v1::schema_service_client::SchemaServiceClient;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
 
 /// Registers a schema as soon as the registry is served again.
 fn register_again(dev: &Dev, number: usize) -> i64 {
@@ -124,9 +125,17 @@ async fn no_empty_registry_begins_while_a_broker_that_new_controllers_do_not_kno
     fs::remove_dir_all(cluster.controller_dir(1)).unwrap();
     cluster.controller(1).set_flag("--cluster-id", &id);
     cluster.controller(1).start();
+    let web = Web::free();
+    cluster.broker(other).set_variables(vec![("THALWEG_HTTP_LISTEN".to_owned(), web.0.clone())]);
     cluster.broker(other).start();
     cluster.coordinator(1).start();
 
+    // Serializers take a 404 or an empty list as final.
+    for line in ["GET /schemas/ids/1", "GET /subjects/s/versions/latest", "GET /subjects"] {
+        let response = web.call(line, &[], "").await;
+        assert_eq!(response.status, 500, "{line}");
+        assert_eq!(response.json()["error_code"], 50004, "{line}: Confluent's code for an unknown leader");
+    }
     let schema = Some(v1::Schema { text: numbered(2), ..Default::default() });
     let request = v1::RegisterSchemaRequest { subject: "s".into(), schema, ..Default::default() };
     let answer = SchemaServiceClient::new(cluster.api(other).await.channel).register_schema(request).await;
@@ -140,6 +149,13 @@ async fn no_empty_registry_begins_while_a_broker_that_new_controllers_do_not_kno
         (try_register(cluster.cli(&[]), "s", &numbered(2)).code == 0).then_some(())
     });
     assert_eq!([1, 2].map(|id| text_of(cluster.cli(&[]), id)), [1, 2].map(numbered));
+    let served = async {
+        while web.call("GET /schemas/ids/1", &[], "").await.status != 200 {
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        }
+    };
+    within("the registry is served over HTTP", served).await;
+    assert_eq!(web.call("GET /schemas/ids/99", &[], "").await.status, 404);
 }
 
 #[test]

@@ -4,11 +4,11 @@ use super::{ORDER, decoded, register};
 use crate::harness::{Api, Cluster, Dev, batch_of, eventually, refused, stamped};
 use crate::http::Web;
 use serde_json::{Value, json};
-use thalweg_core::ErrorCode;
-use thalweg_core::batch::ProducerStamp;
-use thalweg_core::compression::Compression;
 use thalweg_proto::v1;
 use thalweg_tests::kafka::{code, produce_request};
+use thalweg_types::ErrorCode;
+use thalweg_types::batch::ProducerStamp;
+use thalweg_types::compression::Compression;
 use tonic::Code;
 
 /// `{"id":1,"note":"a"}` with the schema id 1, and the same with a note that is cut off.
@@ -58,8 +58,12 @@ async fn json_is_encoded_and_each_reader_decodes_and_filters_it() {
         "{line}"
     );
     dev.cli(&["topic", "create", "again"]).run().ok();
-    let again =
-        |more: &[&str]| dev.cli(&["produce", "again", "--subject", "t-value"]).args(more).input(&*line).run();
+    let again = |more: &[&str]| {
+        dev.cli(&["produce", "again", "--input", "json", "--subject", "t-value"])
+            .args(more)
+            .input(&*line)
+            .run()
+    };
     again(&[]).refused(&["the key in line 1", "--encode-key"]);
     again(&["--key-subject", "t-key"]).ok();
     assert_eq!(

@@ -45,3 +45,42 @@ async fn a_filter_compares_iso_times_and_reports_numbers() {
         assert_eq!(result.undecoded.map(|record| record.offset), left_out);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_filter_sees_fields_also_if_the_reader_wants_bytes() {
+    let (dev, api, web) = start(&[]).await;
+    register(dev.cli(&[]), "events", EVENT);
+    let events = "{\"at\": 5}\n{\"at\": \"2026-01-31T12:00:00Z\"}\n";
+    dev.cli(&["produce", "t", "--subject", "events"]).input(events).run().ok();
+
+    let consume = ["consume", "t", "--from-beginning", "--until-end", "--filter", "value.at=5"];
+    assert!(dev.cli(&consume).run().ok().text().starts_with('\0'));
+
+    let stored = web.call("GET /topics/t/records?from=1", &[], "").await.json();
+    assert_eq!(web.call("GET /topics/t/records?filter=value.at%3E5", &[], "").await.json(), stored);
+
+    let search = v1::SearchRequest {
+        topic: "t".into(),
+        ranges: vec![v1::SearchRange::default()],
+        filter: "value.at=5".into(),
+        ..Default::default()
+    };
+    let result = api.consumer.clone().search(search).await.unwrap().into_inner().results.remove(0);
+    assert!(matches!(&result.records[..], [found] if found.decoded.is_none()), "{result:?}");
+
+    // Tail has the filter of groups and queues, which compares a time with times and with numbers.
+    for (filter, wanted) in [("value.at=5", 0), (FILTER, 1), ("value.at<2026-01-01 AND value.at>4", 0)] {
+        let request = v1::TailRequest {
+            topic: "t".into(),
+            until_end: true,
+            filter: filter.into(),
+            ..Default::default()
+        };
+        let mut stream = api.consumer.clone().tail(request).await.unwrap().into_inner();
+        let mut offsets = Vec::new();
+        while let Some(message) = stream.message().await.unwrap() {
+            offsets.extend(message.records.iter().map(|record| record.offset));
+        }
+        assert_eq!(offsets, [wanted], "{filter}");
+    }
+}

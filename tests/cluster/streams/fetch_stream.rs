@@ -2,11 +2,11 @@
 
 use crate::harness::{Api, Dev, batch, within};
 use std::time::Duration;
-use thalweg_core::ErrorCode;
 use thalweg_proto::v1::{
     self, FetchStreamAssign, FetchStreamCredit, FetchStreamPartition, FetchStreamStart, FetchStreamUnassign,
     fetch_stream_request::Command, partition_data::Data,
 };
+use thalweg_types::ErrorCode;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
@@ -140,7 +140,7 @@ async fn byte_credit_limits_the_stream() {
         let Some(Data::RecordBatches(bytes)) = &data.data else {
             panic!("batches as they are stored: {data:?}")
         };
-        let header = thalweg_core::batch::check_crc(bytes).unwrap();
+        let header = thalweg_types::batch::check_crc(bytes).unwrap();
         assert_eq!((header.base_offset.get(), header.record_count), (n, 1));
     }
     stream.nothing_comes().await;

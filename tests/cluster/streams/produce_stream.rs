@@ -1,10 +1,10 @@
 //! ProduceStream: pipelined requests, answers in order, and refused requests that do not end the stream.
 
 use crate::harness::{Api, Dev, batch, records, within};
-use thalweg_core::ErrorCode;
 use thalweg_proto::v1::{
     self, produce_request::Payload, produce_stream_ack::Outcome, produce_stream_response::Event,
 };
+use thalweg_types::ErrorCode;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
@@ -174,7 +174,7 @@ async fn decoded_records_are_partitioned_by_key() {
     let response = api.produce(request).await.unwrap();
     assert_eq!(response.positions.len(), keys.len());
     for (key, position) in keys.iter().zip(&response.positions) {
-        let expected = thalweg_core::partitioner::partition_for_key(key.as_bytes(), 7).get();
+        let expected = thalweg_types::partitioner::partition_for_key(key.as_bytes(), 7).get();
         assert_eq!(position.partition, expected, "{key}: murmur2");
         let data = api.fetch("t", position.partition, position.offset).await.unwrap();
         let Some(v1::partition_data::Data::Records(set)) = data.data else { panic!("{data:?}") };

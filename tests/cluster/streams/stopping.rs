@@ -4,9 +4,9 @@ use super::fetch_stream;
 use super::produce_stream::{self, write};
 use crate::harness::{Api, Dev, batch, dump_verify_all, fetch_request, within};
 use std::time::Duration;
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
 use thalweg_proto::v1::{self, produce_stream_ack::Outcome, produce_stream_response::Event};
+use thalweg_types::ErrorCode;
 use tonic::{Code, Status};
 
 /// Pause of a reader that is always slower than the server.

@@ -2,8 +2,8 @@
 
 use super::{AT_ONCE, await_empty_disk, create, start};
 use crate::harness::{Store, Transactional, committed_values, records, refused};
-use thalweg_core::ErrorCode;
 use thalweg_proto::v1::{self, produce_request::Payload};
+use thalweg_types::ErrorCode;
 use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread")]

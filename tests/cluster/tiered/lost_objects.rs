@@ -4,10 +4,10 @@ use super::*;
 use crate::harness::{Dev, within};
 use crate::http::Web;
 use futures_util::{StreamExt, stream};
-use thalweg_core::batch::BatchIter;
 use thalweg_proto::v1::subscribe_request::Command;
 use thalweg_proto::v1::subscribe_response::Event;
 use thalweg_tests::kafka;
+use thalweg_types::batch::BatchIter;
 
 const SKIP: [&str; 8] = ["cluster", "store", "skip", "t", "--partition", "0", "--offset", "1"];
 

@@ -5,7 +5,7 @@ use crate::harness::{RunningCommand, StoreFault, StoreProxy, copy_folder};
 use crate::schemas::{numbered, register};
 use std::collections::HashSet;
 use std::fs;
-use thalweg_core::batch::BatchIter;
+use thalweg_types::batch::BatchIter;
 
 /// A cluster whose store has 100 records of `t`, and the group `g` at 60.
 fn with_saved_group(store: &Store) -> Cluster {

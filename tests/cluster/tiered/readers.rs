@@ -5,11 +5,11 @@ use crate::harness::{Dev, StoreFault, StoreProxy, StoreRequest, fetch_request, w
 use crate::http::Web;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use thalweg_core::ErrorCode;
-use thalweg_core::batch::BatchIter;
 use thalweg_proto::ApiError;
 use thalweg_proto::v1::queue_service_client::QueueServiceClient;
 use thalweg_tests::kafka;
+use thalweg_types::ErrorCode;
+use thalweg_types::batch::BatchIter;
 
 /// With a cache of 8 MiB, each has as much of it as each of 1,000 partitions has by default.
 const PARTITIONS: i32 = 32;

@@ -5,8 +5,8 @@ use crate::harness::{Dev, Transactional, committed_values, fetch_request};
 use crate::http::Web;
 use kafka_wire::ListOffsetsRequest;
 use kafka_wire::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use thalweg_core::batch::BatchIter;
 use thalweg_tests::{kafka, kafka_message as message};
+use thalweg_types::batch::BatchIter;
 
 async fn create_in_dev(dev: &Dev, partitions: i32) -> Api {
     let api = Api::connect(dev).await;

@@ -7,13 +7,13 @@ use crate::kafka::connect;
 use futures_util::stream;
 use kafka_wire::share_fetch_request::{FetchPartition, FetchTopic};
 use kafka_wire::{MetadataRequest, ShareFetchRequest, ShareGroupHeartbeatRequest};
-use thalweg_core::Timestamp;
-use thalweg_core::batch::{BatchBuilder, Header, ProducerStamp};
-use thalweg_core::compression::Compression;
+use thalweg_otlp_receiver::{OtlpReceiver, ReceivedSpan};
 use thalweg_proto::v1::{self, produce_request::Payload};
-use thalweg_runtime::telemetry::receiver::{OtlpReceiver, ReceivedSpan};
 use thalweg_tests::kafka::produce_request;
 use thalweg_tests::kafka_message as message;
+use thalweg_types::Timestamp;
+use thalweg_types::batch::{BatchBuilder, Header, ProducerStamp};
+use thalweg_types::compression::Compression;
 
 /// The sampled span of an application. The number is both its trace id and its span id.
 #[derive(Clone, Copy)]
@@ -157,7 +157,7 @@ async fn through_a_stream_after_a_long_wait(jobs: &Jobs) {
     jobs.create("old", &[]).await;
     let record = |parent: String| v1::Record {
         headers: vec![v1::Header::new(b"traceparent", Some(parent.into()))],
-        timestamp_ms: Some(1),
+        timestamp_ms: Some(0),
         ..Default::default()
     };
     let not_sampled = Sender(6).traceparent().replace("-01", "-00");

@@ -2,8 +2,8 @@
 
 use crate::harness::{Api, Dev, Transactional, committed_values, refused, repeated};
 use std::time::{Duration, Instant};
-use thalweg_core::ErrorCode;
 use thalweg_proto::v1::{self, TransactionOutcome};
+use thalweg_types::ErrorCode;
 use tonic::Code;
 
 const TOPIC: &str = "t";

@@ -14,8 +14,9 @@ async fn t09_offsets_are_committed_with_their_records_after_a_change_of_leader_a
     cluster.create_topic(TOPIC, 1, &[]);
     let leader = cluster.describe(TOPIC)[0].leader;
     let api = cluster.api(leader % 3 + 1).await;
+    cluster.cli(&["produce", TOPIC]).input("input\n").run().ok();
     let mut producer = Transactional::open(&api, "a").await;
-    let offset = v1::OffsetToCommit { topic: TOPIC.to_owned(), offset: 7, ..Default::default() };
+    let offset = v1::OffsetToCommit { topic: TOPIC.to_owned(), offset: 1, ..Default::default() };
     let add = v1::AddOffsetsRequest {
         transactional_id: producer.transactional_id.clone(),
         producer_id: producer.producer_id,
@@ -46,8 +47,8 @@ async fn t09_offsets_are_committed_with_their_records_after_a_change_of_leader_a
         ..Default::default()
     };
     let committed = repeated(async || api.groups.clone().fetch_offsets(fetch.clone()).await).await.unwrap();
-    assert_eq!(committed.offsets.iter().map(|offset| offset.offset).collect::<Vec<_>>(), [7]);
-    assert_eq!(committed_values(&api, TOPIC, 0).await, ["result"]);
+    assert_eq!(committed.offsets.iter().map(|offset| offset.offset).collect::<Vec<_>>(), [1]);
+    assert_eq!(committed_values(&api, TOPIC, 0).await, ["input", "result"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -14,7 +14,10 @@ const MARKER: u64 = 70;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root, to mount a small disk"]
 async fn a_marker_is_written_when_the_disk_has_space_again() {
-    let mut cluster = Cluster::start_with(Setup { coordinators: 2, metrics: true, ..Setup::default() });
+    // The balancer would move the transactions' state to the small disk, and the partition off it when it is full.
+    let controller_flags = vec!["--auto-balance=false"];
+    let setup = Setup { coordinators: 2, metrics: true, controller_flags, ..Setup::default() };
+    let mut cluster = Cluster::start_with(setup);
     let api = cluster.api(1).await;
     cluster.create_topic("safe", 1, &[]);
     // This creates the topic with the state of transactions on the first three brokers.

@@ -5,8 +5,8 @@ use crate::harness::{
 };
 use std::io::{Read, Write};
 use std::time::Duration;
+use thalweg_otlp_receiver::OtlpReceiver;
 use thalweg_proto::v1::{EndTransactionRequest, Record, RecordSet, TransactionOutcome};
-use thalweg_runtime::telemetry::receiver::OtlpReceiver;
 use tokio::runtime::Runtime;
 
 /// Time limit for spans, even on a slow machine.
@@ -69,7 +69,7 @@ fn the_idle_time_of_a_transaction_ignores_the_timestamps_of_its_records() {
     let (runtime, address) = (Runtime::new().unwrap(), format!("127.0.0.1:{}", free_ports(1)[0]));
     let dev = Dev::start_with_variables(vec![("THALWEG_METRICS_LISTEN", address.clone())]);
     let mut producer = run_transactions(&runtime, &dev, &[]);
-    let from_1970 = Record { timestamp_ms: Some(1_000), ..Default::default() };
+    let from_1970 = Record { timestamp_ms: Some(0), ..Default::default() };
     runtime.block_on(producer.write_records("t", 0, RecordSet { records: vec![from_1970] })).unwrap();
     let idle = eventually("the transaction is idle", || {
         let idle = metric(&address, "thalweg_topic_transaction_idle_seconds", "topic=\"t\"");

@@ -3,8 +3,8 @@
 use super::lost_outcomes::await_committed;
 use crate::harness::{Api, Cluster, Dev, Setup, Transactional, eventually};
 use std::fs;
-use thalweg_core::ErrorCode;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_fails_if_a_topic_was_created_again() {

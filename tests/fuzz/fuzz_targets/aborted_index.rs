@@ -5,14 +5,15 @@ use libfuzzer_sys::fuzz_target;
 use std::io::IoSlice;
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
-use thalweg_core::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
-use thalweg_core::compression::Compression;
-use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{
+use thalweg_types::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
+use thalweg_types::compression::Compression;
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{
     BrokerId, ClusterId, LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, Timestamp,
     TopicName, TopicPartition,
 };
-use thalweg_log::storage::{DiskCopy, OpenMode, SimStorage, Storage};
+use thalweg_sim_disk::{DiskCopy, SimStorage};
+use thalweg_log::storage::{OpenMode, Storage};
 use thalweg_log::{CommitMode, Log, LogConfig, LogManager, LogManagerConfig, ReadBound, dump};
 
 const FILE: &str = "/data/t-0/00000000000000000000.txnindex";

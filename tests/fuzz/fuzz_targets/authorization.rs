@@ -3,7 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use thalweg_core::access::{Principal, bearer_token, token_id};
+use thalweg_types::access::{Principal, bearer_token, token_id};
 
 fuzz_target!(|header: &[u8]| {
     if let Some(token) = bearer_token(header) {

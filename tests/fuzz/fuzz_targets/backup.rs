@@ -3,4 +3,4 @@
 
 use libfuzzer_sys::fuzz_target;
 
-fuzz_target!(|data: &[u8]| thalweg_backup::decode_all(&bytes::Bytes::copy_from_slice(data)));
+fuzz_target!(|data: &[u8]| thalweg_backup_format::decode_all(&bytes::Bytes::copy_from_slice(data)));

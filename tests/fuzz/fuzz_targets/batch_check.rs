@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use thalweg_core::batch::{BatchHeader, CRC_START, HEADER_LEN, LOG_OVERHEAD, Limits, MAGIC, ValidBatch};
-use thalweg_core::compression::Compression;
+use thalweg_types::batch::{BatchHeader, CRC_START, HEADER_LEN, LOG_OVERHEAD, Limits, MAGIC, ValidBatch};
+use thalweg_types::compression::Compression;
 
 const LIMITS: Limits = Limits {
     max_batch_bytes: 1 << 20,
@@ -40,7 +40,7 @@ fn sealed(data: &[u8]) -> Option<Bytes> {
     bytes[8..12].copy_from_slice(&length.to_be_bytes());
     bytes[16] = MAGIC as u8;
     let (header, body) = bytes.split_first_chunk::<HEADER_LEN>()?;
-    let crc = thalweg_core::batch::crc_of(header, body);
+    let crc = thalweg_types::batch::crc_of(header, body);
     bytes[CRC_START - 4..CRC_START].copy_from_slice(&crc.to_be_bytes());
     BatchHeader::parse(&bytes).ok()?;
     Some(Bytes::from(bytes))

@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use thalweg_core::batch::BatchIter;
+use thalweg_types::batch::BatchIter;
 
 const MAX_INFLATED: usize = 4 << 20;
 

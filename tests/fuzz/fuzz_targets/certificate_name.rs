@@ -3,10 +3,10 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use thalweg_core::access::Principal;
+use thalweg_types::access::Principal;
 
 fuzz_target!(|certificate: &[u8]| {
-    thalweg_tls::decode_text(certificate);
+    let _ = thalweg_tls::decode_text(certificate);
     if let Some(name) = thalweg_tls::principal(&certificate.into()) {
         // Names that cannot be a principal are refused later.
         if let Ok(principal) = name.parse::<Principal>() {

@@ -8,9 +8,10 @@ use common::open;
 use libfuzzer_sys::fuzz_target;
 use std::io::IoSlice;
 use std::path::Path;
-use thalweg_core::batch::{BatchIter, empty_batch};
-use thalweg_core::{LeaderEpoch, Offset};
-use thalweg_log::storage::{OpenMode, SimStorage, Storage};
+use thalweg_types::batch::{BatchIter, empty_batch};
+use thalweg_types::{LeaderEpoch, Offset};
+use thalweg_log::storage::{OpenMode, Storage};
+use thalweg_sim_disk::SimStorage;
 
 const FILE: &str = "/data/t-0/00000000000000000000.1000.cut";
 

@@ -2,11 +2,11 @@
 #![no_main]
 
 #[allow(dead_code, reason = "only the parser is fuzzed")]
-#[path = "../../src/features/queues/src/letter.rs"]
+#[path = "../../../src/features/queues/server/src/letter.rs"]
 mod letter;
 
 use libfuzzer_sys::fuzz_target;
-use thalweg_core::queue::DEAD_LETTER_HEADER;
+use thalweg_types::queue::DEAD_LETTER_HEADER;
 use thalweg_proto::v1;
 
 const NAMES: [&str; 7] = ["topic", "group", "partition", "offset", "topic-id", "checksum", "omitted"];

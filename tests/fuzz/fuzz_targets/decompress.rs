@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use thalweg_core::compression::Compression;
+use thalweg_types::compression::Compression;
 
 const LIMIT: usize = 1 << 20;
 /// Maximum number of bytes above the limit in the first piece of output.

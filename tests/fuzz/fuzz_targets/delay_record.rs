@@ -3,19 +3,20 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use thalweg_core::Timestamp;
-use thalweg_core::batch::{BatchBuilder, BatchIter, Header, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::delay::{AFTER_HEADER, AT_HEADER, Delay, ID_HEADER, Place, Shard};
+use thalweg_types::Timestamp;
+use thalweg_types::batch::{BatchBuilder, BatchIter, Header, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::delay::{AFTER_HEADER, AT_HEADER, Delay, ID_HEADER};
+use thalweg_delay_rules::{Place, Shard};
 
 fuzz_target!(|data: &[u8]| {
     let (now, mut shard, mut rest) = (Timestamp(1_800_000_000_000), Shard::default(), data);
-    let _ = str::from_utf8(data).map(thalweg_core::units::parse_duration);
+    let _ = str::from_utf8(data).map(thalweg_types::units::parse_duration);
     for key in [AFTER_HEADER, AT_HEADER, ID_HEADER] {
         let header = Header { key: key.as_bytes(), value: Some(data) };
         let _ = Delay::default().of([header].into_iter()).and_then(|delay| delay.time(now.into()));
     }
-    let _ = thalweg_core::message_id::parse_stored_at(data);
+    let _ = thalweg_types::message_id::parse_stored_at(data);
     while let Some(([key_len, value_len], after)) = rest.split_first_chunk() {
         let Some((key, after)) = after.split_at_checked(usize::from(*key_len)) else { break };
         let Some((value, after)) = after.split_at_checked(usize::from(*value_len)) else { break };

@@ -2,9 +2,9 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use thalweg_core::Timestamp;
-use thalweg_core::batch::BatchIter;
-use thalweg_core::transaction::EndMarker;
+use thalweg_types::Timestamp;
+use thalweg_types::batch::BatchIter;
+use thalweg_types::transaction::EndMarker;
 
 fuzz_target!(|data: &[u8]| {
     for batch in BatchIter::new(data).map_while(Result::ok) {

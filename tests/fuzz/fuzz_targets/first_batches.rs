@@ -7,10 +7,11 @@ use common::open;
 use libfuzzer_sys::fuzz_target;
 use std::io::IoSlice;
 use std::path::Path;
-use thalweg_core::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
-use thalweg_core::compression::Compression;
-use thalweg_core::{LeaderEpoch, Timestamp, crc32c};
-use thalweg_log::storage::{OpenMode, SimStorage, Storage};
+use thalweg_types::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
+use thalweg_types::compression::Compression;
+use thalweg_types::{LeaderEpoch, Timestamp, crc32c};
+use thalweg_log::storage::{OpenMode, Storage};
+use thalweg_sim_disk::SimStorage;
 
 const FILES: [(&str, &[u8]); 3] = [
     ("/data/first-batch-checkpoint", b"TWF1"),

@@ -1,7 +1,7 @@
 //! Fuzzes the scanner that overwrites the authority in HTTP/2 frames. Its result must not depend on how the bytes arrive.
 #![no_main]
 
-#[path = "../../src/runtime/src/server/authority/scan.rs"]
+#[path = "../../../src/base/runtime/src/server/authority/scan.rs"]
 mod scan;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {

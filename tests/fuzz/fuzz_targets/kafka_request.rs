@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use thalweg_core::group::classic::{ConsumerAssignment, ConsumerSubscription};
-use thalweg_core::pattern::from_re2;
+use thalweg_group_rules::classic::{ConsumerAssignment, ConsumerSubscription};
+use thalweg_types::pattern::from_re2;
 use thalweg_kafka::{check_request, frame_len};
 
 fuzz_target!(|data: &[u8]| {

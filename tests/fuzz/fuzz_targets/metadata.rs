@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use thalweg_core::metadata::codec::{decode_command, decode_image, encode_command, encode_image};
+use thalweg_metadata::codec::{decode_command, decode_image, encode_command, encode_image};
 
 fuzz_target!(|data: &[u8]| {
     if let Ok(command) = decode_command(data)

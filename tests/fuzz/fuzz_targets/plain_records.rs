@@ -4,9 +4,9 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use thalweg_core::Timestamp;
-use thalweg_core::batch::{BatchBuilder, ProducerStamp};
-use thalweg_core::compression::Compression;
+use thalweg_types::Timestamp;
+use thalweg_types::batch::{BatchBuilder, ProducerStamp};
+use thalweg_types::compression::Compression;
 use thalweg_proto::plain::PlainRequest;
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::{codec, v1};

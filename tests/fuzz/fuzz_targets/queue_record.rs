@@ -3,7 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use thalweg_core::queue::{Queue, QueueRecord, Time};
+use thalweg_queue_rules::{Queue, QueueRecord, Time};
 
 fuzz_target!(|data: &[u8]| {
     let (mut queue, mut rest) = (Queue::default(), data);

@@ -3,7 +3,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use thalweg_proto::v1::SchemaFormat;
-use thalweg_schema::{Parsed, Referenced};
+use thalweg_schema_rules::{Parsed, Referenced};
 
 fuzz_target!(|text: &str| {
     let (first, second) = text.split_once('\0').unwrap_or((text, ""));

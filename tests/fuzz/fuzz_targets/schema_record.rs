@@ -4,11 +4,11 @@
 
 use libfuzzer_sys::fuzz_target;
 use std::sync::LazyLock;
-use thalweg_core::config::{SchemaValidation, SubjectStrategy};
+use thalweg_types::config::{SchemaValidation, SubjectStrategy};
 use thalweg_json::split::{Layout, Splitter};
 use thalweg_proto::v1;
 use thalweg_proto::v1::SchemaFormat;
-use thalweg_schema::{AllRights, Codecs, Encoder, Formats, Part, RecordReader, Registry, Rule, Times};
+use thalweg_schema_rules::{AllRights, Codecs, Encoder, Formats, Part, RecordReader, Registry, Rule, Times};
 
 const SCHEMAS: [(SchemaFormat, &str); 3] = [
     (

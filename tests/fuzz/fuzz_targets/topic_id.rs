@@ -3,7 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use thalweg_core::TopicId;
+use thalweg_types::TopicId;
 use thalweg_proto::{topic_ids, v1};
 
 fuzz_target!(|id: &[u8]| {

@@ -3,7 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use thalweg_core::transaction::TransactionRecord;
+use thalweg_transaction_rules::TransactionRecord;
 
 fuzz_target!(|data: &[u8]| {
     let Some((len, rest)) = data.split_first() else { return };

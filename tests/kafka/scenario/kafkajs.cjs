@@ -1,4 +1,4 @@
-// kafkajs in the common scenario. scripts/kafka_suites/scenario.py describes what it does.
+// kafkajs in the common scenario. tools/kafka_suites/scenario.py describes what it does.
 //   node kafkajs.cjs CLIENT BOOTSTRAP
 const { setTimeout } = require("node:timers/promises");
 const { Kafka } = require("kafkajs");

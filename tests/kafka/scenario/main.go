@@ -1,4 +1,4 @@
-// The clients for Go in the common scenario. scripts/kafka_suites/scenario.py describes what each does.
+// The clients for Go in the common scenario. tools/kafka_suites/scenario.py describes what each does.
 // Arguments: kafka-go, sarama or franz-go, and bootstrap.
 package main
 

@@ -1,4 +1,4 @@
-"""The clients for Python in the common scenario. scripts/kafka_suites/scenario.py describes what each does.
+"""The clients for Python in the common scenario. tools/kafka_suites/scenario.py describes what each does.
 
 python.py CLIENT BOOTSTRAP
 """

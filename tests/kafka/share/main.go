@@ -1,4 +1,4 @@
-// A worker with franz-go's share group. scripts/kafka_suites/queues.py describes what it does.
+// A worker with franz-go's share group. tools/kafka_suites/queues.py describes what it does.
 // Arguments: bootstrap, the group, and the topics.
 package main
 

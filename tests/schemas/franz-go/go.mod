@@ -1,12 +1,12 @@
 module franz-go
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/bufbuild/protocompile v0.14.1
-	github.com/twmb/avro v1.9.1
+	github.com/twmb/avro v1.12.1
 	github.com/twmb/franz-go/pkg/sr v1.9.0
 	google.golang.org/protobuf v1.36.12
 )
 
-require golang.org/x/sync v0.8.0 // indirect
+require golang.org/x/sync v0.25.0 // indirect

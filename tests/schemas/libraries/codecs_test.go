@@ -1,5 +1,5 @@
 // The codecs of the Go library. They are tested here, because neither of the two modules requires the other.
-// scripts/check-conformance runs these tests with a server.
+// tools/check-conformance runs these tests with a server.
 package main
 
 import (

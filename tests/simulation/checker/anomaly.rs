@@ -52,6 +52,8 @@ pub enum Kind {
     WrongTotal,
     /// A paused queue has delivered a record.
     DeliveredWhilePaused,
+    /// A queue has delivered a record that fails its filter.
+    DeliveredDespiteFilter,
     /// A queue with order by key has delivered a record together with another of its key, or after a later one.
     OutOfKeyOrder,
     /// Some time after the faults have ended, readers with `read_committed` still cannot pass a transaction.
@@ -127,6 +129,7 @@ impl Kind {
             Kind::LostCount => "lost-count",
             Kind::WrongTotal => "wrong-total",
             Kind::DeliveredWhilePaused => "delivered-while-paused",
+            Kind::DeliveredDespiteFilter => "delivered-despite-filter",
             Kind::OutOfKeyOrder => "out-of-key-order",
             Kind::HangingTransaction => "hanging-transaction",
             Kind::TornTransaction => "torn-transaction",

@@ -18,7 +18,7 @@ use super::anomaly::{Anomaly, Kind};
 use super::check::check;
 use super::history::{At, Drain, History, Outcome, Partition, Poll, Process, Promise, Send, Value};
 use std::collections::{BTreeMap, BTreeSet};
-use thalweg_core::TopicId;
+use thalweg_types::TopicId;
 
 /// One life of the topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

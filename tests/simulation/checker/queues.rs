@@ -1,11 +1,12 @@
 //! Checks the deliveries of queues.
 //!
-//! - Each record that exists at the end was accepted, or is in the dead-letter topic.
+//! - Each record that exists at the end was accepted, or is in the dead-letter topic, unless the filter skips it.
+//! - No record that the filter skips is delivered.
 //! - No record is delivered after its acceptance was answered, or twice with the same count without a snooze.
 //! - No record is locked for two workers at a time.
 //! - With order by key, the same holds for the records of a key, and none comes after a later one.
 //! - A paused queue delivers nothing.
-//! - The totals count each record as accepted or dead, and none as accepted twice.
+//! - The totals count each record as accepted, dead or skipped, and none as accepted twice.
 
 use super::anomaly::{Anomaly, Kind};
 use super::history::{At, Partition, Value};
@@ -63,6 +64,8 @@ pub struct Queues {
     pub remaining: BTreeSet<Queued>,
     /// The records of which the dead-letter topic has a copy.
     pub dead_letters: BTreeSet<Queued>,
+    /// The values of the records that fail their queue's filter.
+    pub skipped_values: BTreeSet<Value>,
     /// The topics of which `remaining` has all records that were ever committed.
     pub complete_topics: BTreeSet<String>,
     /// The topics that may lose records and get them back, so that a record can begin again.
@@ -91,13 +94,17 @@ impl Queues {
             if pause.is_some_and(|pause| pause.start < one.asked && one.at < pause.end) {
                 report(Kind::DeliveredWhilePaused, &one.record, format!("it arrived at {:?}", one.at));
             }
+            if self.is_skipped(&one.record) {
+                report(Kind::DeliveredDespiteFilter, &one.record, format!("it arrived at {:?}", one.at));
+            }
             by_record.entry(&one.record).or_default().push(one);
             let Queued { queue, topic, partition, .. } = &one.record;
             one.key
                 .iter()
                 .for_each(|key| by_key.entry((queue, topic, partition, key)).or_default().push(one));
         }
-        for record in self.remaining.difference(&self.dead_letters) {
+        for record in self.remaining.difference(&self.dead_letters).filter(|record| !self.is_skipped(record))
+        {
             let deliveries = by_record.get(record).map_or(&[][..], Vec::as_slice);
             if !deliveries.iter().any(|one| one.is_accepted) {
                 report(
@@ -147,6 +154,10 @@ impl Queues {
         found
     }
 
+    fn is_skipped(&self, record: &Queued) -> bool {
+        self.skipped_values.contains(&record.value)
+    }
+
     fn check_totals(&self) -> Vec<Anomaly> {
         let mut found = Vec::new();
         for (queue, partitions) in &self.descriptions {
@@ -154,11 +165,17 @@ impl Queues {
                 let is_here = |record: &&Queued| {
                     record.queue == *queue && record.topic == one.topic && record.partition == one.partition
                 };
-                let records = self.remaining.iter().filter(is_here).count() as i64;
+                let all = Vec::from_iter(self.remaining.iter().filter(is_here));
+                let skipped = all.iter().filter(|record| self.is_skipped(record)).count() as i64;
+                let records = all.len() as i64 - skipped;
                 // A dead record can still be accepted.
                 let possible = records - one.dead_total..=records - one.dead;
-                if !possible.contains(&one.accepted_total()) || one.expired_total() != 0 {
-                    let detail = format!("{queue}: {records} records, but {one:?}");
+                if !possible.contains(&one.accepted_total())
+                    || one.expired_total() != 0
+                    || one.skipped_total() != skipped
+                {
+                    let detail =
+                        format!("{queue}: {records} jobs and {skipped} skipped records, but {one:?}");
                     found.push(Anomaly { kind: Kind::WrongTotal, partition: NO_PARTITION, detail });
                 }
             }
@@ -219,6 +236,14 @@ mod tests {
         let deliveries = vec![Delivered { is_snoozed: true, ..delivery(0, 1, 0) }, delivery(0, 1, 3)];
         let found = Queues { deliveries, pauses, ..Queues::default() }.check();
         assert_eq!(Vec::from_iter(found.into_iter().map(|one| one.kind)), [Kind::DeliveredWhilePaused]);
+    }
+
+    #[test]
+    fn the_delivery_of_a_skipped_record_is_found() {
+        let skipped_values = [Value(1)].into();
+        let found =
+            Queues { deliveries: vec![delivery(0, 1, 0)], skipped_values, ..Queues::default() }.check();
+        assert_eq!(Vec::from_iter(found.into_iter().map(|one| one.kind)), [Kind::DeliveredDespiteFilter]);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //!
 //! - No job is delivered after its acceptance was answered.
 //! - A job stays in its partition.
-//! - After the last redrive, each job was accepted.
+//! - After the last redrive, each job was accepted, and a reader of the topic gets no copy.
 
 use super::anomaly::{Anomaly, Kind};
 use super::history::{Partition, Value};
@@ -29,6 +29,8 @@ pub struct Redrives {
     pub jobs: BTreeMap<Value, Vec<JobRun>>,
     /// Whether the queue is idle, and a redrive has found nothing more.
     pub is_settled: bool,
+    /// The jobs whose copies a reader of the topic has got.
+    pub leaked: Vec<Value>,
 }
 
 impl Redrives {
@@ -39,7 +41,12 @@ impl Redrives {
             let detail = format!("redrives: {value:?} has run as {runs:?}");
             Some(Anomaly { kind, partition: Partition(u32::MAX), detail })
         });
-        anomalies.collect()
+        let leaks = self.leaked.iter().map(|value| Anomaly {
+            kind: Kind::Duplicate,
+            partition: Partition(u32::MAX),
+            detail: format!("redrives: a reader has got a copy of {value:?}"),
+        });
+        anomalies.chain(leaks).collect()
     }
 
     fn fault_of(&self, runs: &[JobRun]) -> Option<Kind> {

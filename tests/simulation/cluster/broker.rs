@@ -15,11 +15,11 @@ use thalweg_broker::replicas::ReplicaManager;
 use thalweg_broker::{
     AccessConfig, AccessMode, BackupStore, Broker, BrokerConfig, BrokerSeams, Port, SecretHash,
 };
-use thalweg_client::controllers::MetadataStore;
-use thalweg_core::{BrokerId, Clock, Timestamp};
+use thalweg_controller_client::MetadataStore;
 use thalweg_log::CommitMode;
-use thalweg_log::storage::SimStorage;
 use thalweg_runtime::Shutdown;
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::{BrokerId, Clock, Timestamp};
 use tokio::time::sleep;
 
 /// Port for clients.
@@ -49,6 +49,10 @@ pub struct BrokerNode {
     pub backup: Rc<RefCell<Option<SimStore>>>,
     /// A lower rate for replicas that catch up, in bytes per second.
     pub throttled_rate: Option<u64>,
+    /// The size that the disk reports, in bytes.
+    pub disk_size: Option<u64>,
+    /// How long the first start waits, unless a fault restarts the machine earlier.
+    pub joins_after: Rc<Cell<Option<Duration>>>,
     /// Set by a workload that makes its own faults: whether to start the process or to kill it.
     pub switch: Rc<Cell<Option<bool>>>,
     disk: Rc<RefCell<SimStorage>>,
@@ -102,6 +106,8 @@ impl BrokerNode {
             store: None,
             backup: Rc::default(),
             throttled_rate: None,
+            disk_size: None,
+            joins_after: Rc::default(),
             switch: Rc::default(),
             disk,
             clock: SimClock::default(),
@@ -148,6 +154,12 @@ impl BrokerNode {
     /// Runs the process, and restarts it whenever it ends by itself.
     pub async fn run(self) -> turmoil::Result {
         self.crashed();
+        if let Some(delay) = self.joins_after.take() {
+            sleep(delay).await;
+        }
+        if let Some(size) = self.disk_size {
+            self.disk().set_size(size);
+        }
         loop {
             if let Err(error) = self.run_once().await {
                 tracing::warn!(target: "thalweg_simulation", node = self.name, error, "broker ended");

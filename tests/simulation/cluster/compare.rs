@@ -5,9 +5,9 @@ use crate::checker::{Anomaly, Kind};
 use crate::run_state::all_partitions;
 use std::collections::BTreeMap;
 use thalweg_broker::replicas::{Lookup, Partition};
-use thalweg_core::batch::BatchIter;
-use thalweg_core::{Offset, PartitionId};
 use thalweg_log::ReadBound;
+use thalweg_types::batch::BatchIter;
+use thalweg_types::{Offset, PartitionId};
 
 /// Number of bytes to compare at once.
 const CHUNK: usize = 1 << 20;

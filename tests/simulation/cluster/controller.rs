@@ -4,11 +4,12 @@ use crate::net::{self, ADDRESS};
 use std::cell::RefCell;
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_controller::{Controller, ControllerConfig, ControllerSeams, ControllerStore, Voter};
-use thalweg_core::{ClusterId, NodeId};
-use thalweg_raft::MemDisk;
+use thalweg_memory_raft_store::MemDisk;
 use thalweg_runtime::Shutdown;
+use thalweg_types::{ClusterId, NodeId};
 use tokio::time::sleep;
 
 /// Port for other services.
@@ -28,6 +29,8 @@ pub struct ControllerNode {
     endpoints: Vec<String>,
     /// Replication factor of the internal topics.
     internal_replicas: i32,
+    /// Whether the balancer's waiting times are shorter than the faults.
+    pub balances_soon: bool,
     disk: Rc<RefCell<MemDisk>>,
     /// The cluster that it founds again, after a loss of all disks.
     cluster_id: Rc<RefCell<Option<ClusterId>>>,
@@ -42,6 +45,7 @@ impl ControllerNode {
             name,
             endpoints,
             internal_replicas,
+            balances_soon: false,
             disk: Rc::default(),
             cluster_id: Rc::default(),
         }
@@ -74,7 +78,7 @@ impl ControllerNode {
             id: NodeId(id),
             endpoint: endpoint.parse().expect("the host names are valid"),
         });
-        let config = ControllerConfig {
+        let mut config = ControllerConfig {
             offsets_topic_partitions: OFFSETS_PARTITIONS,
             offsets_topic_replication_factor: self.internal_replicas,
             transactions_topic_partitions: TRANSACTIONS_PARTITIONS,
@@ -82,11 +86,17 @@ impl ControllerNode {
             cluster_id: self.cluster_id.borrow().clone(),
             ..ControllerConfig::new(NodeId(self.id), voters.collect(), PathBuf::from("/data"))
         };
+        if self.balances_soon {
+            config.repair_after = Duration::from_secs(4);
+            config.rebalance_after = Duration::from_secs(5);
+            config.manual_assignment_hold = Duration::from_secs(10);
+            config.stalled_move_after = Duration::from_secs(12);
+        }
         let seams = ControllerSeams {
             dialer: net::dialer(),
             incoming: net::listen(PORT).await.map_err(|error| text(&error))?,
             address: (ADDRESS, PORT).into(),
-            store: ControllerStore::Memory(self.disk.borrow().clone()),
+            store: ControllerStore::Custom(Arc::new(self.disk.borrow().opener())),
         };
         let controller =
             Controller::start_with(config, seams, Shutdown::new()).await.map_err(|e| text(&e))?;

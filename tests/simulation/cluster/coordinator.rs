@@ -5,8 +5,8 @@ use crate::net::{self, ADDRESS};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorSeams};
-use thalweg_core::CoordinatorId;
 use thalweg_runtime::Shutdown;
+use thalweg_types::CoordinatorId;
 use tokio::time::sleep;
 
 /// Port for brokers.

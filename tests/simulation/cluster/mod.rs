@@ -26,12 +26,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::BrokerEpoch;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::shards::{DELAYED_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
-use thalweg_core::metadata::{MetadataImage, PartitionImage, TopicImage};
-use thalweg_log::storage::SimStorage;
-use thalweg_raft::MemDisk;
+use thalweg_memory_raft_store::MemDisk;
+use thalweg_metadata::{MetadataImage, PartitionImage, TopicImage};
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::BrokerEpoch;
+use thalweg_types::internal_topics::{DELAYED_TOPIC, OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
 
 /// One step of simulated time. Messages arrive between steps.
 pub const TICK: Duration = Duration::from_millis(5);
@@ -97,6 +96,16 @@ impl Cluster {
             cluster.network().sim.client(name.as_str(), work.run());
             cluster.roster.add(name, NodeKind::Client);
         }
+        if plan.profile == Profile::Balancing {
+            let nodes = Vec::from_iter(brokers.into_values());
+            let last = nodes.last().expect("a cluster has brokers");
+            last.joins_after.set(Some(dice.time(plan.faults_for / 5, plan.faults_for / 2)));
+            cluster
+                .network()
+                .sim
+                .client("operator", workload::balancer::operate(Rc::clone(run_state), bootstrap, nodes));
+            cluster.roster.add("operator".to_owned(), NodeKind::Client);
+        }
         cluster
     }
 
@@ -111,7 +120,8 @@ impl Cluster {
         let mut controllers = Vec::new();
         for (index, name) in voters.iter().enumerate() {
             let replicas = plan.brokers.min(3) as i32;
-            let node = ControllerNode::new(index as u64 + 1, name.clone(), endpoints.clone(), replicas);
+            let mut node = ControllerNode::new(index as u64 + 1, name.clone(), endpoints.clone(), replicas);
+            node.balances_soon = plan.profile == Profile::Balancing;
             controllers.push((node.clone(), MemDisk::new()));
             sim.host(name.as_str(), move || node.clone().run());
             roster.add(name.clone(), NodeKind::Controller);
@@ -130,6 +140,10 @@ impl Cluster {
             }
             if plan.profile == Profile::CatchUp {
                 node.throttled_rate = Some(workload::catch_up::RATE);
+            }
+            if plan.profile == Profile::Balancing {
+                node.throttled_rate = Some(workload::balancer::RATE);
+                node.disk_size = Some(workload::balancer::disk_size(id));
             }
             brokers.insert(name.clone(), node.clone());
             sim.host(name.as_str(), move || node.clone().run());

@@ -13,9 +13,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
-use thalweg_core::batch::BatchIter;
-use thalweg_core::metadata::mirror::Phase;
-use thalweg_log::storage::{OpenMode, SimStorage, Storage};
+use thalweg_log::storage::{OpenMode, Storage};
+use thalweg_metadata::mirror::Phase;
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::batch::BatchIter;
 
 /// The largest size of a batch's records.
 const MAX_BATCH_BYTES: usize = 1 << 26;

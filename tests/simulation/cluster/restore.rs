@@ -6,10 +6,10 @@ use crate::run_state::{ORDERS, RESULTS, number};
 use crate::workload::transactions::GROUP as COPIERS;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::PartitionId;
-use thalweg_tier::offsets_plan::{self, Choice, Source};
-use thalweg_tier::topics::{self, SavedTopic};
-use thalweg_tier::{Folder, Listing, ObjectStore, TierError, TierReader};
+use thalweg_object_store::offsets_plan::{self, Choice, SourceTopic};
+use thalweg_object_store::topics::{self, SavedTopic};
+use thalweg_object_store::{Folder, Listing, ObjectStore, TierError, TierReader};
+use thalweg_types::PartitionId;
 
 impl Cluster {
     /// Returns what a new cluster would get of the topics with transactions. `None` without a store.
@@ -45,7 +45,7 @@ async fn plan(objects: Arc<dyn ObjectStore>, at: Duration) -> Result<Restore, Ti
             restore.ends.insert(partition(index), manifest.end().get());
             manifests.push(manifest);
         }
-        let source = Source { id, saved: &saved, manifests: &manifests };
+        let source = SourceTopic { id, saved: &saved, manifests: &manifests };
         let plan = offsets_plan::plan(store, &reader, &owner, &[source], Choice::default()).await?;
         for topic in plan.topics.iter().filter(|topic| !topic.is_unchecked) {
             let offsets = topic.groups.get(COPIERS).into_iter().flat_map(|group| &group.offsets);

@@ -8,8 +8,9 @@ use crate::workload::delays::LATER;
 use crate::workload::message_ids::ONCE;
 use std::io;
 use std::path::{Path, PathBuf};
-use thalweg_core::metadata::shards::DELAYED_TOPIC;
-use thalweg_log::storage::{DiskCopy, OpenMode, SimStorage, Storage};
+use thalweg_log::storage::{OpenMode, Storage};
+use thalweg_sim_disk::{DiskCopy, SimStorage};
+use thalweg_types::internal_topics::DELAYED_TOPIC;
 
 /// Data folder of a simulated broker.
 const DATA: &str = "/data";

@@ -11,8 +11,8 @@ use crate::workload::message_ids::ONCE;
 use fault::{Fault, Scene};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use thalweg_core::BrokerEpoch;
-use thalweg_log::storage::{DiskCopy, FaultError, OpKind};
+use thalweg_sim_disk::{DiskCopy, FaultError, OpKind};
+use thalweg_types::BrokerEpoch;
 
 /// Time between two faults.
 const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(18));
@@ -251,13 +251,14 @@ impl Nemesis {
     }
 
     fn pause(&mut self) -> Duration {
-        let (least, most) = if self.profile == Profile::Mixed { PAUSE } else { EAGER };
+        let (least, most) =
+            if matches!(self.profile, Profile::Mixed | Profile::Balancing) { PAUSE } else { EAGER };
         self.dice.time(least, most)
     }
 
     fn lasts(&mut self) -> Duration {
-        let is_long =
-            matches!(self.profile, Profile::Mixed | Profile::Coordinators) && !self.is_between_clusters;
+        let is_long = matches!(self.profile, Profile::Mixed | Profile::Coordinators | Profile::Balancing)
+            && !self.is_between_clusters;
         let (least, most) = if is_long { LASTS } else { EAGER };
         self.dice.time(least, most)
     }

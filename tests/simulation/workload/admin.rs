@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 use thalweg_client::{Client, NewTopic, proto};
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 use tokio::time::sleep;
 
 /// The settings of a topic that keeps its old records in the object store.

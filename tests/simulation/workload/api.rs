@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
 use thalweg_client::proto;
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
@@ -20,6 +19,7 @@ use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 use thalweg_proto::v1::queue_service_client::QueueServiceClient;
 use thalweg_proto::v1::schema_service_client::SchemaServiceClient;
 use thalweg_proto::v1::transaction_service_client::TransactionServiceClient;
+use thalweg_types::ErrorCode;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
@@ -140,7 +140,7 @@ impl Api {
             Ok(Err(status)) => Err(error_of(&status)),
             Err(_) => Err(ApiError::new(ErrorCode::RequestTimedOut, "no answer in time")),
         };
-        if outcome.as_ref().is_err_and(|error| error.code.retriable() != thalweg_core::Retriable::No) {
+        if outcome.as_ref().is_err_and(|error| error.code.retriable() != thalweg_types::Retriable::No) {
             self.turn();
         }
         outcome

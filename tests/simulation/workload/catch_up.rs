@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_broker::replicas::Lookup;
 use thalweg_client::{NewTopic, ProducerConfig, Record, TransactionalProducerConfig};
-use thalweg_core::batch::BatchIter;
-use thalweg_core::{Offset, PartitionId};
 use thalweg_log::{Log, ReadBound};
+use thalweg_types::batch::BatchIter;
+use thalweg_types::{Offset, PartitionId};
 use tokio::time::sleep;
 
 /// The bytes per second with which a replica catches up.

@@ -9,8 +9,8 @@ use crate::run_state::{Phase, RunState, Topic};
 use std::rc::Rc;
 use std::time::Duration;
 use thalweg_client::{ProducerConfig, Record};
-use thalweg_core::{ErrorCode, Offset, Timestamp};
 use thalweg_proto::v1;
+use thalweg_types::{ErrorCode, Offset, Timestamp};
 use tokio::time::sleep;
 
 /// The topic of the conditional writes.
@@ -78,7 +78,7 @@ pub async fn compete(run_state: Rc<RunState>, bootstrap: Vec<String>, index: usi
 
 /// The error tells whether it is a conflict.
 async fn write_with_id(api: &Api, value: Value, bytes: Vec<u8>, expected: i64) -> Result<(), bool> {
-    let records = vec![v1::Record { value: Some(bytes.into()), timestamp_ms: Some(1), ..Default::default() }];
+    let records = vec![v1::Record { value: Some(bytes.into()), timestamp_ms: Some(0), ..Default::default() }];
     let request = v1::ProduceRequest {
         topic: COUNTER.name.to_owned(),
         partition: Some(0),

@@ -12,14 +12,14 @@ use kafka_wire::InitProducerIdRequest;
 use std::rc::Rc;
 use std::time::Duration;
 use thalweg_client::{Delay, Header, ProducerConfig, Record};
-use thalweg_core::batch::{BatchBuilder, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::delay::AFTER_HEADER;
-use thalweg_core::metadata::shards::DELAYED_TOPIC;
-use thalweg_core::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use thalweg_proto::{ApiError, v1};
 use thalweg_tests::kafka::produce_request;
 use thalweg_tests::kafka_message;
+use thalweg_types::batch::{BatchBuilder, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::delay::AFTER_HEADER;
+use thalweg_types::internal_topics::DELAYED_TOPIC;
+use thalweg_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::sleep;
 
@@ -139,7 +139,7 @@ async fn write(run_state: Rc<RunState>, bootstrap: Vec<String>, index: usize) {
         if dice.chance(30) && !run_state.sets_aside.get() {
             let value = invoke(&run_state, process, partition, due, false);
             let bytes = encode(value, 40);
-            let text = millis.to_string();
+            let text = format!("{millis}ms");
             let headers = [Header { key: AFTER_HEADER.as_bytes(), value: Some(text.as_bytes()) }];
             if let Ok(delivery) = producer.send(record(partition, &bytes).headers(&headers)).await {
                 let run_state = Rc::clone(&run_state);
@@ -201,8 +201,12 @@ async fn reschedule(run_state: &RunState, api: &Api, value: Value, millis: u64, 
         partition: None,
         due: Some(v1::reschedule_delayed_records_request::Due::AtMs(new_due)),
     };
-    let Ok(counts) = call!(api, delays.reschedule_delayed_records(request)) else { return };
-    if counts.rescheduled > 0 {
+    let rescheduled = match call!(api, delays.reschedule_delayed_records(request)) {
+        Ok(counts) => counts.rescheduled,
+        Err(error) if error.code == ErrorCode::RecordNotPending => 0,
+        Err(_) => return,
+    };
+    if rescheduled > 0 {
         let mut delays = run_state.delays.borrow_mut();
         delays.records.entry(value).and_modify(|record| record.due = new_due);
         delays.rescheduled.insert(value, new_due);
@@ -213,7 +217,7 @@ async fn reschedule(run_state: &RunState, api: &Api, value: Value, millis: u64, 
 
 async fn cancel_and_note(run_state: &RunState, api: &Api, value: Value) {
     match cancel(api, value).await {
-        Ok(counts) if counts.cancelled > 0 => note(run_state, value, Known::Cancelled),
+        Ok(cancelled) if cancelled > 0 => note(run_state, value, Known::Cancelled),
         Ok(_) => note_not_found(run_state, value),
         Err(_) => note(run_state, value, Known::Nothing),
     }
@@ -227,13 +231,18 @@ fn note_not_found(run_state: &RunState, value: Value) {
     }
 }
 
-async fn cancel(api: &Api, value: Value) -> Result<v1::CancelDelayedRecordsResponse, ApiError> {
+/// Returns how many records were cancelled.
+async fn cancel(api: &Api, value: Value) -> Result<u64, ApiError> {
     let request = v1::CancelDelayedRecordsRequest {
         topic: LATER.name.to_owned(),
         ids: vec![value.0.to_string()],
         ..Default::default()
     };
-    call!(api, delays.cancel_delayed_records(request))
+    match call!(api, delays.cancel_delayed_records(request)) {
+        Ok(counts) => Ok(counts.cancelled),
+        Err(error) if error.code == ErrorCode::RecordNotPending => Ok(0),
+        Err(error) => Err(error),
+    }
 }
 
 /// Commits and aborts transactions with delayed records. Some also have a conditional write.
@@ -307,7 +316,7 @@ async fn write_with_headers(run_state: Rc<RunState>, brokers: Vec<String>) {
                     wall_millis() + millis.unwrap_or(0).cast_signed(),
                     false,
                 );
-                let text = millis.map(|millis| millis.to_string());
+                let text = millis.map(|millis| format!("{millis}ms"));
                 let header = text
                     .as_ref()
                     .map(|text| Header { key: AFTER_HEADER.as_bytes(), value: Some(text.as_bytes()) });

@@ -7,7 +7,7 @@ use crate::run_state::{RunState, partitions};
 use std::rc::Rc;
 use std::time::Duration;
 use thalweg_client::{Client, Isolation, PartitionReader, ReaderConfig, Start};
-use thalweg_core::{Offset, PartitionId};
+use thalweg_types::{Offset, PartitionId};
 use tokio::time::{sleep, timeout};
 
 /// Time limit for reading a partition, in simulated time.

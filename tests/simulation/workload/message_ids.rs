@@ -10,9 +10,9 @@ use crate::run_state::{Phase, RunState, Topic};
 use std::rc::Rc;
 use std::time::Duration;
 use thalweg_client::{Delivery, ProducerConfig, Record, SendError, message_id};
-use thalweg_core::Timestamp;
-use thalweg_core::message_id::ID_HEADER;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::Timestamp;
+use thalweg_types::message_id::ID_HEADER;
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::sleep;
 
@@ -174,7 +174,7 @@ async fn produce(api: &Api, ids: Vec<Value>) -> Result<Vec<(i64, Value)>, ApiErr
     let record = |id: &Value| v1::Record {
         value: Some(encode(*id, 0).into()),
         headers: vec![v1::Header::new(ID_HEADER.as_bytes(), Some(id.0.to_string().into()))],
-        timestamp_ms: Some(1),
+        timestamp_ms: Some(0),
         ..Default::default()
     };
     let records = v1::RecordSet { records: ids.iter().map(record).collect() };

@@ -3,6 +3,7 @@
 mod admin;
 mod api;
 pub mod backups;
+pub mod balancer;
 pub mod catch_up;
 pub mod conditions;
 pub mod delays;

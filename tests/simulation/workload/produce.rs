@@ -7,7 +7,7 @@ use crate::run_state::{Phase, RunState, partitions};
 use std::rc::Rc;
 use std::time::Duration;
 use thalweg_client::{Acks, Client, Producer, ProducerConfig, ProducerRecord};
-use thalweg_core::Timestamp;
+use thalweg_types::Timestamp;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 

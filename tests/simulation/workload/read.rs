@@ -7,7 +7,7 @@ use crate::run_state::{Phase, RunState, TRANSACTION_TOPICS, number, partitions, 
 use std::rc::Rc;
 use std::time::Duration;
 use thalweg_client::{Chunk, Client, Isolation, PartitionReader, ReaderConfig, Start};
-use thalweg_core::{Offset, PartitionId};
+use thalweg_types::{Offset, PartitionId};
 use tokio::time::{Instant, sleep, timeout};
 
 /// What a reader reads, and where its polls are recorded.

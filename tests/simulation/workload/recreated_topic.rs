@@ -14,8 +14,8 @@ use thalweg_client::proto;
 use thalweg_client::{
     Client, NewTopic, PartitionReader, Producer, ProducerConfig, ProducerRecord, ReaderConfig, Start,
 };
-use thalweg_core::{ErrorCode, PartitionId, TopicId};
 use thalweg_proto::v1::cluster_service_client::ClusterServiceClient;
+use thalweg_types::{ErrorCode, PartitionId, TopicId};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 

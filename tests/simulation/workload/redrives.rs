@@ -3,14 +3,14 @@
 
 use super::api::{Api, deadline};
 use super::{admin, connect, decode, encode};
-use crate::checker::JobRun;
+use crate::checker::{JobRun, Value};
 use crate::run_state::{Phase, RunState, Topic};
 use std::rc::Rc;
 use std::time::Duration;
 use thalweg_client::proto::produce_request::Payload;
 use thalweg_client::proto::{self, Outcome};
-use thalweg_core::queue::settings;
 use thalweg_proto::ApiError;
+use thalweg_types::queue::{REDRIVE_HEADER, settings};
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
@@ -112,7 +112,7 @@ async fn operate(run_state: Rc<RunState>, api: Api) {
         let _ = match dice.below(4) {
             0 => retry(&api).await,
             1 => trim(&api).await,
-            _ => redrive(&api).await.map(drop),
+            _ => redrive(&api, false).await.map(drop),
         };
         sleep(dice.time(Duration::from_millis(100), Duration::from_secs(6))).await;
     }
@@ -124,8 +124,12 @@ async fn retry(api: &Api) -> Result<(), ApiError> {
 }
 
 /// Returns the number of letters that were written.
-async fn redrive(api: &Api) -> Result<i64, ApiError> {
-    let mut request = proto::RedriveDeadLettersRequest { group_id: QUEUE.to_owned(), ..Default::default() };
+async fn redrive(api: &Api, include_unknown: bool) -> Result<i64, ApiError> {
+    let mut request = proto::RedriveDeadLettersRequest {
+        group_id: QUEUE.to_owned(),
+        include_unknown,
+        ..Default::default()
+    };
     let mut total = proto::RedriveDeadLettersResponse::default();
     loop {
         let step =
@@ -150,8 +154,23 @@ async fn trim(api: &Api) -> Result<(), ApiError> {
 }
 
 async fn describe(api: &Api) -> Result<Vec<proto::QueuePartition>, ApiError> {
-    let request = proto::DescribeQueueRequest { group_id: QUEUE.to_owned(), settings_only: false };
+    let request = proto::DescribeQueueRequest { group_id: QUEUE.to_owned(), ..Default::default() };
     Ok(api.within(Duration::ZERO, api.queues().describe_queue(deadline(request))).await?.partitions)
+}
+
+/// The jobs whose copies a reader of the topic gets.
+async fn visible_copies(api: &Api) -> Result<Vec<Value>, ApiError> {
+    let request = proto::SearchRequest {
+        topic: JOBS.name.to_owned(),
+        ranges: Vec::from_iter(
+            [0, 1].map(|partition| proto::SearchRange { partition, ..Default::default() }),
+        ),
+        filter: format!("header.{REDRIVE_HEADER}={QUEUE}"),
+        ..Default::default()
+    };
+    let results = api.within(Duration::ZERO, api.consumer().search(deadline(request))).await?.results;
+    let records = results.into_iter().flat_map(|result| result.records).filter_map(|found| found.record);
+    Ok(records.map(|record| decode(record.value.as_deref())).collect())
 }
 
 /// After all faults have ended: redrives until the queue has nothing to do.
@@ -162,10 +181,19 @@ pub async fn settle(run_state: &RunState, bootstrap: &[String]) {
     };
     loop {
         let described = describe(&api).await;
-        let redriven = redrive(&api).await;
+        let mut redriven = redrive(&api, false).await;
+        // A clock that was wrong by days puts a letter outside the deduplication window. After a trim, the operator
+        // must then decide. The checker still finds a job that runs twice.
+        if redriven.as_ref().is_err_and(|error| error.message.contains("may have written it already")) {
+            redriven = redrive(&api, true).await;
+        }
         let was_idle = described.as_ref().is_ok_and(|all| !all.is_empty() && all.iter().all(is_idle));
-        if was_idle && matches!(redriven, Ok(0)) {
-            run_state.redrives.borrow_mut().is_settled = true;
+        if was_idle
+            && matches!(redriven, Ok(0))
+            && let Ok(leaked) = visible_copies(&api).await
+        {
+            let mut redrives = run_state.redrives.borrow_mut();
+            (redrives.is_settled, redrives.leaked) = (true, leaked);
             return;
         }
         *run_state.unsettled.borrow_mut() = format!("queue {QUEUE}: {described:?}, redrive: {redriven:?}");

@@ -8,7 +8,7 @@ use crate::run_state::{Phase, RunState, partitions};
 use std::rc::Rc;
 use std::time::Duration;
 use thalweg_client::proto;
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 use tokio::time::sleep;
 
 const PAUSE: Duration = Duration::from_millis(200);

@@ -11,12 +11,12 @@ use crate::run_state::{Phase, RunState, TOPICS, number};
 use std::rc::Rc;
 use std::time::Duration;
 use thalweg_client::{Client, proto};
-use thalweg_core::access::{Operation, Principal, Resource};
-use thalweg_core::metadata::internal_topics::INTERNAL_TOPICS;
-use thalweg_core::{ErrorCode, MetadataVersion};
 use thalweg_proto::ApiError;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
+use thalweg_types::access::{Operation, Principal, Resource};
+use thalweg_types::internal_topics::INTERNAL_TOPICS;
+use thalweg_types::{ErrorCode, MetadataVersion};
 use tokio::time::{sleep, timeout};
 use tonic::{Status, Streaming};
 

@@ -5,8 +5,8 @@ use crate::checker::Value;
 use crate::run_state::{Phase, RunState};
 use std::rc::Rc;
 use std::time::Duration;
-use thalweg_core::ErrorCode;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
 use tokio::time::sleep;
 
 /// The topic with validation.

@@ -76,7 +76,7 @@ class Queue:
         for size in sizes:
             self.peer.call("Produce", **write(self.name, batch([ONE] * size), partition))
 
-    def join(self, name: str = "a") -> "Worker":
+    def join(self, name: str = "a") -> Worker:
         """Returns a new member that has its assignment."""
         worker = Worker(self, name)
         worker.beat_until(1)

@@ -32,7 +32,8 @@ def logins(binary: Path, folder: Path) -> None:
     """Copies a topic from one node of Kafka with each way to connect, and promotes it."""
     commands = {"franz-go": build_franz_go(folder)}
     with secured_kafka(binary, folder, 1, list(LISTENERS)) as source, dev(binary, "--kafka-listen=127.0.0.1:0") as new:
-        new.run(f"cert create-client mirror --dir {source.certs}")
+        create_client = [str(binary), "cert", "create-client", "mirror", "--dir", str(source.certs)]
+        subprocess.run(create_client, stdout=subprocess.DEVNULL, check=True)
         copy = Admin(new.kafka_bootstrap())
         for listener, mechanism in LOGINS:
             name = f"{listener}-{mechanism}".strip("-").lower().replace("_", "-")

@@ -3,12 +3,10 @@
 import sys
 from collections import Counter, defaultdict
 from collections.abc import Mapping
-from typing import TypeVar
 
 from ..admin import END, START, Admin, codec_of, offsets_of
 from .clients import Position, Record, Records
 
-Key = TypeVar("Key")
 # The topic that both clusters compact, each at its own times.
 COMPACTED = "table"
 
@@ -19,7 +17,7 @@ def expect(condition: object, failure: str) -> None:
         sys.exit(f"failed: {failure}")
 
 
-def expect_same(what: str, wanted: Mapping[Key, object], found: Mapping[Key, object]) -> None:
+def expect_same[Key](what: str, wanted: Mapping[Key, object], found: Mapping[Key, object]) -> None:
     """Ends the script with the first difference, if there is one."""
     different = [key for key in {**wanted, **found} if wanted.get(key) != found.get(key)]
     for key in different[:1]:

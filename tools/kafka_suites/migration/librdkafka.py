@@ -13,7 +13,7 @@ import threading
 import time
 from typing import Any
 
-# Only the Python of `scripts/tool kafka-python` has this package, so the type checker may not find it.
+# Only the Python of `tools/tool kafka-python` has this package, so the type checker may not find it.
 kafka: Any = importlib.import_module("confluent_kafka")
 
 

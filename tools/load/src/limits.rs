@@ -1,7 +1,7 @@
-//! `bench limits`: measures what this machine can do without a broker. The suite compares its results with
-//! these figures.
+//! `thalweg-load limits`: measures what this machine can do without a broker. The suite compares its results with
+//! these statistics.
 
-use super::report::Samples;
+use crate::args::LimitsBench;
 use parking_lot::{Condvar, Mutex};
 use serde_json::json;
 use std::fs::{File, OpenOptions};
@@ -10,10 +10,10 @@ use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use thalweg_cli_args::bench::LimitsBench;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line};
+use thalweg_cli_records::bench::report::Samples;
 
 const MIB: usize = 1 << 20;
 /// Number of bytes to copy for the memcpy and loopback TCP measurements.
@@ -60,7 +60,7 @@ pub fn run(global: &Global, args: &LimitsBench) -> Result<(), CliError> {
 }
 
 impl Limits {
-    /// Converts the figures to JSON.
+    /// Converts the statistics to JSON.
     pub fn json(&self) -> serde_json::Value {
         json!({
             "memcpy_gb_per_second": self.memcpy_gb,
@@ -74,7 +74,7 @@ impl Limits {
         })
     }
 
-    /// Formats the figures as text.
+    /// Formats the statistics as text.
     pub fn text(&self) -> String {
         format!(
             "memcpy: {:.1} GB/s\npage cache: write {:.1} GB/s, read {:.1} GB/s\nloopback TCP: {:.1} GB/s\n\
@@ -124,7 +124,7 @@ fn memcpy() -> f64 {
     let mut to = vec![2u8; LARGE];
     let start = Instant::now();
     for _ in 0..MOVE_BYTES / LARGE {
-        for (to, from) in to.chunks_exact_mut(MIB).zip(from.chunks_exact(MIB)) {
+        for (to, from) in to.chunks_mut(MIB).zip(from.chunks(MIB)) {
             to.copy_from_slice(std::hint::black_box(from));
         }
         std::hint::black_box(&mut to);

@@ -1,29 +1,29 @@
-//! `bench scale`: measures the same operations with 1, 10 and 100 times as many topics. In a system that
+//! `thalweg-load scale`: measures the same operations with 1, 10 and 100 times as many topics. In a system that
 //! scales, they cost the same each time.
 
 mod beside;
 
-use super::report::CpuMeter;
-use super::require_temporary;
+use crate::args::ScaleBench;
 use beside::{BesideData, Latencies, P99};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
-use thalweg_cli_args::bench::ScaleBench;
 use thalweg_cli_common::connect::{connect, refused};
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
+use thalweg_cli_records::bench::report::CpuMeter;
+use thalweg_cli_records::bench::require_temporary;
 use thalweg_client::{Admin, NewTopic};
-use thalweg_core::access::{Operation, Resource};
 use thalweg_runtime::config::HostPort;
+use thalweg_types::access::{Operation, Resource};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// Number of topics that one call creates or deletes.
 const PER_CALL: usize = 250;
 
-/// The figures for one number of topics.
+/// The statistics for one number of topics.
 struct Step {
     topics: usize,
     /// Topics created per second, for all topics of this step and for the last tenth of them.
@@ -151,9 +151,9 @@ async fn scrape(endpoint: &HostPort) -> Result<Duration, CliError> {
     let mut stream = TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await.map_err(failed)?;
     let request = format!("GET /metrics HTTP/1.1\r\nHost: {endpoint}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.map_err(failed)?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).await.map_err(failed)?;
-    if answer.starts_with(b"HTTP/1.1 200") {
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).await.map_err(failed)?;
+    if response.starts_with(b"HTTP/1.1 200") {
         return Ok(begun.elapsed());
     }
     Err(CliError::failed(format_args!("{endpoint} does not serve metrics")))
@@ -186,15 +186,15 @@ impl Step {
     }
 }
 
-/// One column for each step, so that the figures of a line can be compared.
+/// One column for each step, so that the statistics of a line can be compared.
 fn rows(steps: &[Step]) -> Vec<Vec<String>> {
-    let row = |name: &str, figure: &dyn Fn(&Step) -> String| {
-        let figures = steps.iter().map(figure);
-        std::iter::once(name.to_owned()).chain(figures).collect::<Vec<_>>()
+    let row = |name: &str, statistic: &dyn Fn(&Step) -> String| {
+        let statistics = steps.iter().map(statistic);
+        std::iter::once(name.to_owned()).chain(statistics).collect::<Vec<_>>()
     };
     let millis = |took: Duration| format!("{:.1}", took.as_secs_f64() * 1e3);
-    let beside = |name: &str, figure: &dyn Fn(&BesideData) -> String| {
-        row(name, &|step| step.produce.beside_data.as_ref().map_or("-".to_owned(), figure))
+    let beside = |name: &str, statistic: &dyn Fn(&BesideData) -> String| {
+        row(name, &|step| step.produce.beside_data.as_ref().map_or("-".to_owned(), statistic))
     };
     let p99 = |p99: P99| format!("{:.2} ({:.2}x)", p99.beside / 1e3, p99.ratio());
     vec![

@@ -1,20 +1,23 @@
-//! `bench suite`: runs the measurements of produce, fetch and latency, and compares them with the limits of the
+//! `thalweg-load suite`: runs the measurements of produce, fetch and latency, and compares them with the limits of the
 //! machine.
 
 mod cases;
 mod replicated;
 pub mod transactions;
 
-use super::limits::{self, Limits};
-use super::report::{Percentiles, Report};
-use super::{BenchTopic, fetch, latency, produce, unary};
+use crate::args::{SuiteBench, UnaryBench};
+use crate::detailed_report::{DetailedReport, Details};
+use crate::limits::{self, Limits};
+use crate::unary;
 use cases::{Case, Cases};
 use serde_json::{Value, json};
-use thalweg_cli_args::bench::{Common, FetchBench, LatencyBench, ProduceBench, SuiteBench, UnaryBench};
+use thalweg_cli_args::bench::{Common, FetchBench, LatencyBench, ProduceBench};
 use thalweg_cli_common::connect::connect;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line};
+use thalweg_cli_records::bench::report::{Percentiles, Report};
+use thalweg_cli_records::bench::{BenchTopic, fetch, latency, produce};
 use thalweg_client::{Acks, Client};
 
 struct Suite<'a> {
@@ -93,12 +96,12 @@ impl Suite<'_> {
         let case = &cases.unary.arguments;
         let args = UnaryBench { common: self.scaled(&case.common), acks: Acks::Leader, ..*case };
         let plain = unary::run(self.global, &self.client, &args).await?;
-        self.show("plain records, unary, 64 callers", &plain)?;
         let ratio = plain
-            .more
+            .details
             .iter()
             .find(|(name, _)| *name == "ratio_to_empty_calls")
             .map_or(0.0, |(_, ratio)| *ratio);
+        self.show("plain records, unary, 64 callers", plain.report, plain.details)?;
         self.ratio("empty unary call", ratio, 0.6)
     }
 
@@ -139,7 +142,7 @@ impl Suite<'_> {
         let args = ProduceBench { common: self.scaled(&case.arguments.common), acks, ..case.arguments };
         self.prepare().await?;
         let report = produce::run(&self.client, &args).await?;
-        self.show(name, &report)?;
+        self.show(name, report, Details::new())?;
         Ok(report)
     }
 
@@ -152,7 +155,7 @@ impl Suite<'_> {
         let args = LatencyBench { common: self.scaled(&case.arguments.common), acks, ..case.arguments };
         self.prepare().await?;
         let report = latency::run(&self.client, &args).await?;
-        self.show(name, &report)?;
+        self.show(name, report, Details::new())?;
         Ok(report)
     }
 
@@ -169,11 +172,12 @@ impl Suite<'_> {
         let report = fetch::measure(&self.client, &args, &topic).await;
         topic.close().await?;
         let report = report?;
-        self.show("fetch 1 KiB, encoded batches, page cache", &report)?;
+        self.show("fetch 1 KiB, encoded batches, page cache", report, Details::new())?;
         Ok(report)
     }
 
-    fn show(&mut self, name: &str, report: &Report) -> Result<(), CliError> {
+    fn show(&mut self, name: &str, report: Report, details: Details) -> Result<(), CliError> {
+        let report = DetailedReport { report, details };
         let mut value = report.json();
         value["name"] = json!(name);
         value["ratios"] = json!([]);

@@ -1,12 +1,14 @@
-//! `bench unary`: measures unary calls with one record each, and compares them with empty calls.
+//! `thalweg-load unary`: measures unary calls with one record each, and compares them with empty calls.
 
-use super::credential::{Authenticated, authenticated};
-use super::report::{CpuMeter, Report, Samples};
-use super::{BenchTopic, Until};
+use crate::args::UnaryBench;
+use crate::credential::{Authenticated, authenticated};
+use crate::detailed_report::DetailedReport;
 use std::time::{Duration, Instant};
-use thalweg_cli_args::bench::UnaryBench;
+use thalweg_cli_args::bench::Until;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::Global;
+use thalweg_cli_records::bench::BenchTopic;
+use thalweg_cli_records::bench::report::{CpuMeter, Report, Samples};
 use thalweg_client::Client;
 use thalweg_client::proto::{self, producer_service_client::ProducerServiceClient};
 use thalweg_runtime::Dialer;
@@ -18,7 +20,7 @@ use tonic::transport::{Channel, Endpoint};
 const EMPTY_CALL: &str = "/grpc.health.v1.Health/Check";
 
 /// Runs the benchmark.
-pub async fn run(global: &Global, client: &Client, args: &UnaryBench) -> Result<Report, CliError> {
+pub async fn run(global: &Global, client: &Client, args: &UnaryBench) -> Result<DetailedReport, CliError> {
     if args.callers == 0 || args.callers > 4096 {
         return Err(CliError::usage("--callers must be between 1 and 4096"));
     }
@@ -34,7 +36,7 @@ pub async fn measure(
     client: &Client,
     args: &UnaryBench,
     topic: &str,
-) -> Result<Report, CliError> {
+) -> Result<DetailedReport, CliError> {
     let value = bytes::Bytes::from(args.common.value()?);
     let endpoint = global.bootstrap.first().ok_or_else(|| CliError::usage("--bootstrap is empty"))?;
     let settings = Endpoint::from_shared(format!("http://{endpoint}"))
@@ -66,15 +68,16 @@ pub async fn measure(
     let (records, samples) = call_all(args.callers, until, produce).await?;
     let usage = meter.stop().await?;
     let rate = records as f64 / usage.seconds;
-    Ok(Report {
+    let report = Report {
         case: "unary",
         records,
         bytes: records * value.len() as u64,
         usage,
         latency: samples.percentiles(),
         end_to_end: None,
-        more: vec![("empty_calls_per_second", empty_rate), ("ratio_to_empty_calls", rate / empty_rate)],
-    })
+    };
+    let details = vec![("empty_calls_per_second", empty_rate), ("ratio_to_empty_calls", rate / empty_rate)];
+    Ok(DetailedReport { report, details })
 }
 
 /// Returns the rate of empty calls, which depends on the machine and not on the broker's work. Takes half the

@@ -1,12 +1,13 @@
 //! Removes from answers what the caller may not see.
 
 use super::Access;
-use thalweg_core::access::Operation::{Describe, Read};
-use thalweg_core::access::Resource;
-use thalweg_core::group::classic::{CONSUMER_PROTOCOL_TYPE, ConsumerSubscription};
-use thalweg_core::{ErrorCode, TopicName};
+use thalweg_group_rules::classic::ConsumerSubscription;
 use thalweg_proto::internal::v1::{ClassicReply, QueueReply};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::Operation::{Describe, Read};
+use thalweg_types::access::Resource;
+use thalweg_types::group::CONSUMER_PROTOCOL_TYPE;
+use thalweg_types::{ErrorCode, TopicName};
 
 /// An answer that may contain more than the caller may see.
 pub trait FilteredAnswer {
@@ -28,6 +29,7 @@ complete! {
     UndeleteTopicResponse, PurgeDeletedTopicResponse,
     AlterConfigsResponse, DeleteRecordsResponse, ElectLeadersResponse, ReassignPartitionsResponse,
     ListReassignmentsResponse, DrainBrokerResponse, UnregisterBrokerResponse, UnregisterCoordinatorResponse,
+    DescribeBalancerResponse, AlterBalancerResponse,
     AddVoterResponse, RemoveVoterResponse, ListSetAsideResponse, RestoreSetAsideResponse, DeleteSetAsideResponse,
     RestoreStoredTopicResponse, RestoreStoredTopicsResponse, ClaimStoreResponse, SkipLostSegmentResponse,
     DescribeFeaturesResponse, UpgradeFeaturesResponse, DescribeBrokerResponse, ProduceResponse,
@@ -91,6 +93,7 @@ impl FilteredAnswer for v1::DescribeClusterResponse {
         if !access.may(Describe, Resource::CLUSTER) {
             self.problems.clear();
             self.security_warnings.clear();
+            self.balancer_obstacles.clear();
             self.backup = None;
         }
         Ok(())
@@ -147,8 +150,10 @@ impl FilteredAnswer for v1::ListDeletedTopicsResponse {
 impl FilteredAnswer for v1::DescribeGroupsResponse {
     fn filter(&mut self, access: &Access) -> Result<(), ApiError> {
         for group in self.groups.iter_mut().filter_map(|result| result.group.as_mut()) {
+            let all = group.partitions.len() + group.uncommitted.len();
             group.partitions.retain(|partition| may_describe(access, &partition.topic));
             group.uncommitted.retain(|partitions| may_describe(access, &partitions.topic));
+            group.has_hidden_topics = group.partitions.len() + group.uncommitted.len() < all;
             for member in &mut group.members {
                 // The broker cannot tell which topics these bytes name.
                 if access.reader().is_some_and(|reader| !reader.is_super_user) {
@@ -186,6 +191,13 @@ impl FilteredAnswer for v1::ReceiveResponse {
 }
 
 impl FilteredAnswer for v1::FetchOffsetsResponse {
+    fn filter(&mut self, access: &Access) -> Result<(), ApiError> {
+        self.offsets.retain(|offset| may_describe(access, &offset.topic));
+        Ok(())
+    }
+}
+
+impl FilteredAnswer for v1::ConfigureGroupResponse {
     fn filter(&mut self, access: &Access) -> Result<(), ApiError> {
         self.offsets.retain(|offset| may_describe(access, &offset.topic));
         Ok(())

@@ -8,9 +8,9 @@ use std::hash::{BuildHasher, Hash, RandomState};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use thalweg_core::access::{Operation, Principal, Resource, Token};
 use thalweg_proto::ApiError;
 use thalweg_runtime::Shutdown;
+use thalweg_types::access::{Operation, Principal, Resource, Token};
 use tokio::time::Instant;
 
 /// Equal events within this time are one line.

@@ -9,14 +9,14 @@ use std::collections::HashSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_client::controllers::{ClusterClock, MetadataStore};
-use thalweg_core::access::{AccessImage, BEING_RESTORED, Principal, Revision, Token, User, token_id};
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::features::OWNERS_LEVEL;
-use thalweg_core::{ErrorCode, Timestamp};
+use thalweg_controller_client::{ClusterClock, MetadataStore};
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::access::{AccessImage, BEING_RESTORED, Revision};
 use thalweg_oidc::{Providers, TokenError};
 use thalweg_proto::ApiError;
 use thalweg_runtime::tls::PeerName;
+use thalweg_types::access::{Principal, Token, User, token_id};
+use thalweg_types::{ErrorCode, Timestamp};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
@@ -146,11 +146,6 @@ impl AccessControl {
         self.metadata.image().owners_key().copied().filter(|_| self.is_on())
     }
 
-    /// Whether all servers understand roles of identity providers, and names with spaces.
-    pub fn knows_foreign_names(&self) -> bool {
-        self.metadata.image().feature_level() >= OWNERS_LEVEL
-    }
-
     /// Calls `look` with the current rules, roles and tokens. It should be quick.
     pub fn with_image<T>(&self, look: impl FnOnce(&AccessImage) -> T) -> T {
         look(self.metadata.image().access())
@@ -195,8 +190,7 @@ impl AccessControl {
         if !self.is_on() {
             return Ok(Access::Unlimited);
         }
-        let credential = self.credential(shown).await.and_then(|shown| self.check_level(shown));
-        let credential = match credential {
+        let credential = match self.credential(shown).await {
             Ok(credential) => Some(credential),
             Err(error) => {
                 self.audit.refused_credential(address, &error);
@@ -229,14 +223,6 @@ impl AccessControl {
             self.admin.as_ref().is_some_and(|(_, admin)| admin.is(&SecretHash::of(secret).bytes()));
         let is_foreign = self.oidc.is_some() && secret.starts_with("eyJ") && secret.matches('.').count() == 2;
         is_admin || is_foreign || token_id(secret).is_some()
-    }
-
-    fn check_level(&self, shown: Credential) -> Result<Credential, ApiError> {
-        if (shown.principal.is_plain() && shown.roles.is_empty()) || self.knows_foreign_names() {
-            return Ok(shown);
-        }
-        let message = "groups as roles, long names and names with spaces need a newer feature level: thalweg cluster features upgrade";
-        Err(ApiError::new(ErrorCode::Unauthenticated, message))
     }
 
     /// Checks what the caller shows.

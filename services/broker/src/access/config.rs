@@ -4,10 +4,10 @@ use ring::digest::{SHA256, digest};
 use std::fmt;
 use std::sync::Arc;
 use subtle::ConstantTimeEq;
-use thalweg_core::BrokerId;
-use thalweg_core::access::Principal;
-use thalweg_core::metadata::MetadataImage;
+use thalweg_metadata::MetadataImage;
 use thalweg_oidc::Providers;
+use thalweg_types::BrokerId;
+use thalweg_types::access::Principal;
 
 /// Which calls the port for clients accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

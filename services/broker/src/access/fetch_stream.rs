@@ -6,10 +6,10 @@ use futures_util::future::Either;
 use futures_util::{Stream, StreamExt, stream};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{MAX_RESOURCE_NAME_LEN, Operation, Resource};
 use thalweg_proto::v1::fetch_stream_request::Command;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{MAX_RESOURCE_NAME_LEN, Operation, Resource};
 use tokio::sync::mpsc;
 use tonic::Status;
 

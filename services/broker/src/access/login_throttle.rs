@@ -5,7 +5,7 @@ use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;
 use std::net::IpAddr;
 use std::time::Duration;
-use thalweg_core::access::Principal;
+use thalweg_types::access::Principal;
 use tokio::time::Instant;
 
 /// How many logins of a user may fail in a row before the next one has to wait.

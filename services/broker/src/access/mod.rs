@@ -7,7 +7,7 @@
 //!   stream ◄── Access::lost: it ends when the credential or a used right is gone
 //! ```
 //! Nothing here knows a protocol. Only the ports for clients check access. Other servers have checked their clients themselves.
-//! `thalweg_core::access::Authorizer` makes the decisions. `quota.rs` enforces quotas.
+//! `thalweg_metadata::access::Authorizer` makes the decisions. `quota.rs` enforces quotas.
 
 mod answers;
 mod audit;
@@ -41,4 +41,4 @@ pub use request_text::AnyRequest;
 pub use requests::CheckedRequest;
 pub use rights::ClientAccess;
 pub use subscribe::check_member;
-pub use thalweg_cluster_logs::caller::{Access, Caller, Protocol, Source};
+pub use thalweg_cluster_logs::caller::{Access, CallOrigin, Caller, Protocol};

@@ -5,8 +5,8 @@
 //! ```
 
 use ring::hmac;
-use thalweg_core::ProducerId;
-use thalweg_core::access::Principal;
+use thalweg_types::ProducerId;
+use thalweg_types::access::Principal;
 
 /// The bits of an id that hold the proof.
 const PROOF: i64 = ((1 << 20) - 1) << 32;

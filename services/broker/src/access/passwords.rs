@@ -12,9 +12,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
 use std::sync::Arc;
 use subtle::ConstantTimeEq;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{MAX_USERS, PasswordHash, Principal, ScramKeys, ScramMechanism, User};
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{MAX_USERS, PasswordHash, Principal, ScramKeys, ScramMechanism, User};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
@@ -248,7 +248,7 @@ mod tests {
     }
 
     fn stored(hash: PasswordHash) -> Arc<User> {
-        let changed = thalweg_core::Timestamp(0);
+        let changed = thalweg_types::Timestamp(0);
         Arc::new(User {
             principal: user("a"),
             password: Some(hash),

@@ -8,10 +8,10 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Principal, Quota};
 use thalweg_proto::ApiError;
 use thalweg_runtime::server::RequestConnection;
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Principal, Quota};
 use tokio::time::Instant;
 
 /// How much of its quota a caller can save up while it uses less.

@@ -2,8 +2,8 @@
 
 use std::any::Any;
 use std::fmt::{self, Write};
-use thalweg_core::access::AccessRule;
 use thalweg_proto::{access, v1};
+use thalweg_types::access::AccessRule;
 
 /// The longest description, in bytes. It has room for about 200 rules.
 const MAX_BYTES: usize = 16 << 10;
@@ -106,6 +106,7 @@ fn write_effect(text: &mut LimitedText, answer: &dyn Any) -> fmt::Result {
             as_debug::<v1::DeleteGroupsResponse>,
             as_debug::<v1::DeleteOffsetsResponse>,
             as_debug::<v1::ResetOffsetsResponse>,
+            as_debug::<v1::ConfigureGroupResponse>,
             as_debug::<v1::RetryDeadRecordsResponse>,
             as_debug::<v1::DiscardDeadRecordsResponse>,
             as_debug::<v1::CancelDelayedRecordsResponse>,

@@ -6,15 +6,16 @@
 //! all rights.
 
 use super::{Access, ClientAccess};
-use thalweg_core::access::Operation::{
-    Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Operate, Read, Write,
-};
-use thalweg_core::access::{Operation, Resource, SET_ASIDE_ACCESS, ScramChange, Verdict};
-use thalweg_core::queue::settings::DEAD_LETTER_TOPIC;
+use thalweg_metadata::access::SET_ASIDE_ACCESS;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::internal::v1::{ClassicCall, QueueCall};
 use thalweg_proto::v1::subscribe_request::Command;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::Operation::{
+    Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Operate, Read, Write,
+};
+use thalweg_types::access::{Operation, Resource, ScramChange, Verdict};
+use thalweg_types::queue::settings::DEAD_LETTER_TOPIC;
 
 /// A request whose rights can be checked.
 pub trait CheckedRequest {
@@ -55,7 +56,7 @@ macro_rules! on_the_cluster {
 }
 
 on_the_cluster! {
-    Operate, true: DrainBrokerRequest, UnregisterBrokerRequest, UnregisterCoordinatorRequest;
+    Operate, true: DrainBrokerRequest, UnregisterBrokerRequest, UnregisterCoordinatorRequest, AlterBalancerRequest;
     // The object store can have the topics of all users, and those of other clusters. The operations check
     // the topics, groups and subjects.
     Alter, true: AddVoterRequest, RemoveVoterRequest, RestoreStoredTopicRequest, ClaimStoreRequest;
@@ -63,7 +64,7 @@ on_the_cluster! {
     Alter, false: ListStoredTopicsRequest;
     Describe, false: ListReassignmentsRequest, ListSetAsideRequest, DescribeFeaturesRequest,
         DescribeBrokerRequest, ListTokensRequest, ListUsersRequest, ListAccessRulesRequest,
-        ListRolesRequest, ListQuotasRequest, DescribeRegistryRequest;
+        ListRolesRequest, ListQuotasRequest, DescribeRegistryRequest, DescribeBalancerRequest;
 }
 
 /// The requests that change who may do what. Their handler also compares the change with the caller's own rights.
@@ -185,6 +186,11 @@ by_name! {
     AlterConfigsRequest, !self.validate_only, |self, access| access.check(AlterConfigs, Resource::topic(&self.topic));
     ReassignPartitionsRequest, !self.validate_only, |self, access| {
         access.check(Operate, Resource::CLUSTER)?;
+        match &self.add_replicas {
+            Some(add) if add.topics.is_empty() => access.check(Operate, Resource::ALL_TOPICS)?,
+            Some(add) => access.check_topics(Operate, &add.topics)?,
+            None => {}
+        }
         access.check_topics(Operate, self.reassignments.iter().map(|one| &one.topic))
     };
     ElectLeadersRequest, true, |self, access| {
@@ -242,6 +248,7 @@ by_name! {
     DeleteOffsetsRequest, true, |self, access| access.check(Delete, Resource::group(&self.group_id));
     // The handler checks the topics, because they can also be named by id, or not at all.
     ResetOffsetsRequest, !self.dry_run, |self, access| access.check(Read, Resource::group(&self.group_id));
+    ConfigureGroupRequest, true, |self, access| access.check(AlterConfigs, Resource::group(&self.group_id));
 
     WorkRequest, false, |self, access| {
         self.start.as_ref().map_or(Ok(()), |start| worker(access, &start.group_id, &start.topics))?;
@@ -251,8 +258,9 @@ by_name! {
     SettleRequest, false, |self, access| worker(access, &self.group_id, self.settlements.iter().map(|one| &one.topic));
     ConfigureQueueRequest, !self.validate_only, |self, access| {
         access.check(AlterConfigs, Resource::group(&self.group_id))?;
-        if !self.topics.is_empty() {
-            worker(access, &self.group_id, &self.topics)?;
+        let topics = self.added_topics();
+        if !topics.is_empty() {
+            worker(access, &self.group_id, &topics)?;
         }
         let dead_letters = self.set.get(DEAD_LETTER_TOPIC).map(|name| name.trim()).filter(|name| !name.is_empty());
         dead_letters.map_or(Ok(()), |topic| access.check(Write, Resource::topic(topic)))

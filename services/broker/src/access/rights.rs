@@ -17,16 +17,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 use thalweg_cluster_logs::caller::{Access, Permissions};
-use thalweg_core::access::{
-    AccessImage, Decision, MAX_RESOURCE_NAME_LEN, MAX_SUBJECT_LEN, Operation, Principal, Reader, Resource,
-    ResourceType, TokenId, Verdict,
-};
-use thalweg_core::group::ids::MAX_KAFKA_ID_LEN;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{ErrorCode, ProducerId};
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::access::AccessImage;
 use thalweg_proto::ApiError;
 use thalweg_runtime::server::RequestConnection;
+use thalweg_types::access::{
+    Decision, MAX_RESOURCE_NAME_LEN, MAX_SUBJECT_LEN, Operation, Principal, Reader, Resource, ResourceType,
+    TokenId, Verdict,
+};
+use thalweg_types::group::ids::MAX_KAFKA_ID_LEN;
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::{ErrorCode, ProducerId};
 
 /// A caller whose rights are checked.
 pub struct Limited {
@@ -228,7 +229,7 @@ impl Permissions for Limited {
     }
 
     fn reader(&self) -> Option<Reader> {
-        if !self.control.refuses() || (self.is_super_user() && !self.control.knows_foreign_names()) {
+        if !self.control.refuses() {
             return None;
         }
         // A group stores the roles with each member, and a person can have hundreds. The broker checks each delivery

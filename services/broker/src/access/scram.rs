@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ring::{digest, hmac, pbkdf2};
 use std::num::NonZeroU32;
 use subtle::ConstantTimeEq;
-use thalweg_core::access::{SCRAM_ITERATIONS, ScramKeys, ScramMechanism};
+use thalweg_types::access::{SCRAM_ITERATIONS, ScramKeys, ScramMechanism};
 
 /// The iterations of keys that the broker derives itself. Clients repeat them for each connection.
 const ITERATIONS: u32 = *SCRAM_ITERATIONS.start();

@@ -1,7 +1,8 @@
 //! [`UsedRights`]: the only cache of the authorizer's decisions.
 
 use std::collections::{HashMap, HashSet};
-use thalweg_core::access::{Operation, Resource, ResourceType, Revision};
+use thalweg_metadata::access::Revision;
+use thalweg_types::access::{Operation, Resource, ResourceType};
 
 /// How many rights a stream remembers. A stream that uses more ends after each change of rules.
 const MAX_USED_RIGHTS: usize = 10_000;

@@ -4,12 +4,12 @@ use crate::config::ConfigError;
 use crate::controller::RegisterError;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::{ClusterId, ErrorCode};
 use thalweg_partition::{OpenError, StorageError};
 use thalweg_proto::ApiError;
 use thalweg_runtime::SupervisorError;
 use thalweg_runtime::net::BindError;
 use thalweg_runtime::server::BuildError;
+use thalweg_types::{ClusterId, ErrorCode};
 
 /// Why a broker did not start. A retry only helps if the controllers could not be reached.
 #[derive(Debug, thiserror::Error)]
@@ -36,7 +36,7 @@ pub enum StartError {
         "broker {0} requires access control, so this broker needs --access-control required too; to turn access control off, \
          first restart all brokers with --access-control permissive"
     )]
-    AccessControlRequired(thalweg_core::BrokerId),
+    AccessControlRequired(thalweg_types::BrokerId),
     /// The controllers belong to another cluster than the configured one.
     #[error("the controllers are of cluster {found}, the configuration says {wanted}")]
     OtherCluster {

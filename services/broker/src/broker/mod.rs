@@ -24,12 +24,12 @@ use futures_util::future::BoxFuture;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use thalweg_client::controllers::MetadataStore;
-use thalweg_core::Clock;
+use thalweg_controller_client::MetadataStore;
 use thalweg_partition::replicas::ReplicaManager;
 use thalweg_partition::storage::Storage;
 use thalweg_runtime::observe::Registry;
 use thalweg_runtime::{CallMetrics, Shutdown, Supervisor, blocking};
+use thalweg_types::Clock;
 
 /// The broker service.
 #[derive(Debug)]
@@ -85,7 +85,7 @@ impl Broker {
         seams: BrokerSeams,
         shutdown: Shutdown,
     ) -> BoxFuture<'static, Result<BrokerHandle, StartError>> {
-        // Boxed, so that the broker is compiled in this crate and not in each caller (ADR 24).
+        // Boxed, so that the broker is compiled in this crate and not in each caller.
         Box::pin(Broker::start_tasks(config, seams, shutdown))
     }
 

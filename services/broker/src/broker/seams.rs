@@ -6,12 +6,12 @@ use crate::config::{BrokerConfig, HttpConfig, KafkaConfig};
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use thalweg_core::{Clock, Timestamp};
+use thalweg_object_store::{ObjectStore, StoreLocation};
 use thalweg_partition::CommitMode;
 use thalweg_partition::storage::{OsStorage, Storage};
 use thalweg_runtime::tls::PortTls;
 use thalweg_runtime::{Dialer, Incoming, ServerTls, SystemClock, bind};
-use thalweg_tier::{ObjectStore, StoreLocation};
+use thalweg_types::{Clock, Timestamp};
 
 use super::StartError;
 

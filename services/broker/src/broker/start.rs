@@ -4,8 +4,7 @@ use super::seams::{BrokerSeams, Port};
 use super::stop::ControlledShutdown;
 use super::{BrokerHandle, StartError};
 use crate::access::AccessMode;
-use crate::config::BrokerConfig;
-use crate::config::{BackupConfig, KafkaConfig, StoreConfig};
+use crate::config::{BackupConfig, BrokerConfig, KafkaConfig, StoreConfig};
 use crate::controller::{
     BrokerIdentity, ControllerLink, HealthSources, Heartbeats, OnDuplicateId, Reporter, hand_over, isr,
     register, report_outdated_metadata,
@@ -17,21 +16,19 @@ use crate::kafka::KafkaPort;
 use crate::parts::{Outside, Parts};
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
-use thalweg_backups::BackupSettings;
-use thalweg_client::controllers::MetadataStore;
-use thalweg_client::controllers::{ClusterClock, watch_metadata};
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::features::KAFKA_LEVEL;
-use thalweg_core::{ClusterId, MetadataVersion};
+use thalweg_backup::BackupSettings;
+use thalweg_controller_client::{ClusterClock, MetadataStore, watch_metadata};
+use thalweg_metadata::MetadataImage;
 use thalweg_partition::recovery::{self, PreviousMetadata, save_metadata};
-use thalweg_partition::repair;
 use thalweg_partition::replicas::ReplicaManager;
 use thalweg_partition::replication::follower::{FollowerConfig, FollowerContext, follow_leaders};
 use thalweg_partition::storage::Storage;
 use thalweg_partition::tier::{self, BrokerTier};
 use thalweg_partition::upkeep::{self, Cleaner, OwnRegistration, full_disks};
-use thalweg_partition::{CommitMode, LogManager, LogManagerConfig};
+use thalweg_partition::{CommitMode, LogManager, LogManagerConfig, repair};
 use thalweg_runtime::{Dialer, GrpcServer, Shutdown, Supervisor, blocking};
+use thalweg_types::feature_level::MIN_SERVING_LEVEL;
+use thalweg_types::{ClusterId, MetadataVersion};
 use tokio::time::Instant;
 
 /// Starts all tasks under `supervisor`. Sets `controlled_shutdown` once the broker is registered.
@@ -83,8 +80,9 @@ async fn start_with(
         }
     });
     let no_metadata = || no_metadata(&config);
-    let image =
-        wait_for(&metadata, &shutdown, deadline, |image| image.cluster_id().is_some(), no_metadata).await?;
+    let can_serve = |image: &MetadataImage| image.feature_level() >= MIN_SERVING_LEVEL;
+    let late = || metadata.level_too_low().map_or_else(no_metadata, StartError::UnsupportedLevel);
+    let image = wait_for(&metadata, &shutdown, deadline, can_serve, late).await?;
     let cluster_id = image.cluster_id().cloned().ok_or_else(no_metadata)?;
     if let Some(wanted) = config.cluster_id.as_ref().filter(|wanted| **wanted != cluster_id) {
         return Err(StartError::OtherCluster { found: cluster_id, wanted: wanted.clone() });
@@ -180,8 +178,6 @@ async fn join_cluster(
         let _ = blocking::run(move || checked.check_registration(before)).await;
     }
     let replicas = Arc::new(ReplicaManager::new(config.node_id, Arc::clone(&logs)).with_tier(tier));
-    let kafka =
-        if kafka.is_empty() || has_level_for_kafka(&metadata.snapshot()) { kafka } else { Vec::new() };
     let kafka_listen = kafka.first().map(|port| port.address);
     let mut kafka_advertise =
         config.kafka.iter().flat_map(KafkaConfig::ports).map(|(_, advertise)| advertise);
@@ -310,8 +306,11 @@ fn spawn_tasks(
     let shutdown = || parts.engine.shutdown.clone();
     let (replicas, clock) = (|| Arc::clone(&parts.engine.replicas), || Arc::clone(&parts.engine.clock));
     let intervals = &parts.config.intervals;
-    let unreachable = Arc::clone(parts.engine.replicas.unreachable());
-    let health = HealthSources { problems: Arc::clone(&parts.engine.problems), unreachable };
+    let health = HealthSources {
+        problems: Arc::clone(&parts.engine.problems),
+        replicas: replicas(),
+        stalls: Arc::clone(&parts.stalls),
+    };
     let (beats, heartbeats) = Heartbeats::new(
         Arc::clone(&parts.controller),
         identity,
@@ -327,6 +326,7 @@ fn spawn_tasks(
         within,
     });
     supervisor.spawn_critical("heartbeats", beats.run(shutdown()));
+    supervisor.spawn_critical("stalls", Arc::clone(&parts.stalls).watch(shutdown()));
     supervisor.spawn_critical("clock", watch_clock(clock(), Arc::clone(&parts.engine.problems), shutdown()));
     let metadata = Arc::clone(&parts.engine.metadata);
     let own = OwnRegistration { id: parts.config.node_id, epoch: parts.controller.watch_epoch() };
@@ -377,7 +377,10 @@ fn spawn_tasks(
     supervisor.spawn_critical("registry", Arc::clone(&parts.features.schemas).watch());
     supervisor.spawn_critical("delays", Arc::clone(&parts.features.delays).watch());
     let held_retention = Arc::clone(&parts.features.held_retention);
-    supervisor.spawn_critical("held-retention", held_retention.watch(intervals.housekeeping));
+    supervisor.spawn_critical(
+        "held-retention",
+        held_retention.watch(intervals.housekeeping, parts.config.cleaner.backoff),
+    );
     supervisor.spawn_critical("disks", full_disks::watch(Arc::clone(&parts.engine)));
     supervisor.spawn_critical("certificates", Arc::clone(&parts.warnings).watch_certificates());
     supervisor.spawn_critical("links", unreachable_brokers::watch(Arc::clone(&parts.local)));
@@ -493,20 +496,6 @@ fn default_endpoint(listen: SocketAddr) -> String {
         return loopback.to_string();
     }
     listen.to_string()
-}
-
-/// Whether the cluster can have a port for Kafka's protocol. If not, the broker starts without it, because the
-/// level is raised through a broker.
-fn has_level_for_kafka(image: &MetadataImage) -> bool {
-    let level = image.feature_level();
-    if level < KAFKA_LEVEL {
-        tracing::warn!(
-            level,
-            needed = KAFKA_LEVEL,
-            "the port for Kafka's protocol stays closed; run \"thalweg cluster features upgrade\", and restart this broker"
-        );
-    }
-    level >= KAFKA_LEVEL
 }
 
 /// The endpoint to advertise for another port than the public one. `advertise` is its own setting.

@@ -5,9 +5,9 @@ use crate::controller::HeartbeatHandle;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use thalweg_core::BrokerId;
 use thalweg_partition::replicas::{Partition, ReplicaManager};
 use thalweg_runtime::Shutdown;
+use thalweg_types::BrokerId;
 
 /// What a registered broker needs for a controlled shutdown.
 pub struct ControlledShutdown {

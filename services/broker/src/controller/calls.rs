@@ -3,12 +3,12 @@
 use super::link::ControllerLink;
 use std::ops::Range;
 use std::time::Duration;
-use thalweg_client::controllers::{Controllers, Repeat, timed};
-use thalweg_core::access::AccessChange;
-use thalweg_core::{BrokerId, ErrorCode, MetadataVersion};
+use thalweg_controller_client::{Controllers, Repeat, timed};
 use thalweg_proto::access::change_to_proto;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::AccessChange;
+use thalweg_types::{BrokerId, ErrorCode, MetadataVersion};
 
 macro_rules! forwarded {
     ($( $(#[$doc:meta])* $name:ident($request:ident) -> $response:ident; )*) => {
@@ -46,6 +46,10 @@ impl ControllerLink {
         reassign_partitions(ReassignPartitionsRequest) -> ReassignPartitionsResponse;
         /// Moves all replicas and leaderships away from a broker.
         drain_broker(DrainBrokerRequest) -> DrainBrokerResponse;
+        /// Describes the balancer.
+        describe_balancer(DescribeBalancerRequest) -> DescribeBalancerResponse;
+        /// Pauses, resumes or throttles the balancer.
+        alter_balancer(AlterBalancerRequest) -> AlterBalancerResponse;
         /// Removes a broker from the metadata.
         unregister_broker(UnregisterBrokerRequest) -> UnregisterBrokerResponse;
         /// Removes a coordinator from the metadata.

@@ -3,17 +3,17 @@
 use super::ControllerLink;
 use std::ops::Range;
 use std::time::Duration;
-use thalweg_client::controllers::Repeat;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::local::{ControllerCalls, InternalTopic};
-use thalweg_core::metadata::Command;
-use thalweg_core::metadata::backup::BackupChange;
-use thalweg_core::metadata::mirror::MirrorCommand;
-use thalweg_core::{BrokerId, MetadataVersion};
+use thalweg_controller_client::Repeat;
+use thalweg_metadata::Command;
+use thalweg_metadata::backup::BackupChange;
+use thalweg_metadata::mirror::MirrorCommand;
 use thalweg_proto::v1;
+use thalweg_types::{BrokerId, MetadataVersion};
 
 impl ControllerCalls for ControllerLink {
-    fn current_version(&self) -> CallFuture<'_, Option<MetadataVersion>> {
+    fn current_version(&self) -> CallFuture<'_, MetadataVersion> {
         Box::pin(ControllerLink::current_version(self))
     }
 

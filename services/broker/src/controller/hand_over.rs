@@ -7,12 +7,11 @@
 use super::Reports;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::ErrorCode;
-use thalweg_core::metadata::features::HAND_OVER_LEVEL;
-use thalweg_core::metadata::limits::MAX_PARTITION_CHANGES;
 use thalweg_partition::replicas::{HandOver, HandOverReason};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
+use thalweg_types::ErrorCode;
+use thalweg_types::limits::MAX_PARTITION_CHANGES;
 
 /// The pause between two calls, whatever the result. It also limits how often the broker asks about a
 /// partition that no other replica can lead.
@@ -25,10 +24,8 @@ pub async fn run(reports: Arc<Reports>) {
             () = reports.engine.hand_overs.requested() => {}
             () = reports.engine.shutdown.triggered() => return,
         }
-        // An older cluster does not support this command. There the broker keeps the leadership.
-        let is_known = reports.engine.metadata.image().feature_level() >= HAND_OVER_LEVEL;
         let requests = reports.engine.hand_overs.take(MAX_PARTITION_CHANGES);
-        if is_known && !requests.is_empty() {
+        if !requests.is_empty() {
             send(&reports, &requests).await;
         }
         tokio::select! {

@@ -2,18 +2,19 @@
 //! single calls go to any controller.
 
 use super::link::ControllerLink;
+use super::load;
 use super::registration::{BrokerIdentity, OnDuplicateId, RegisterError, register};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_client::controllers::{ClusterClock, Controllers, Repeat, SessionEvent, timed};
-use thalweg_core::backoff::Backoff;
-use thalweg_core::{ErrorCode, MetadataVersion};
+use thalweg_controller_client::{ClusterClock, Controllers, Repeat, SessionEvent, timed};
 use thalweg_partition::problems::{ProblemKind, Problems};
-use thalweg_partition::replicas::Unreachable;
+use thalweg_partition::replicas::ReplicaManager;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::controller_service_client::ControllerServiceClient;
 use thalweg_runtime::Shutdown;
+use thalweg_types::backoff::Backoff;
+use thalweg_types::{ErrorCode, MetadataVersion};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::transport::Channel;
@@ -44,15 +45,17 @@ pub struct HeartbeatHandle {
 }
 
 type Session =
-    thalweg_client::controllers::Session<internal::BrokerSessionRequest, internal::BrokerSessionResponse>;
+    thalweg_controller_client::Session<internal::BrokerSessionRequest, internal::BrokerSessionResponse>;
 
 /// The state that the heartbeats report to the controllers.
 #[derive(Debug, Clone)]
 pub struct HealthSources {
     /// The problems of this broker.
     pub problems: Arc<Problems>,
-    /// The brokers that this broker cannot reach.
-    pub unreachable: Arc<Unreachable>,
+    /// The replicas, with their disks and the leaders that they cannot reach.
+    pub replicas: Arc<ReplicaManager>,
+    /// The times in which this broker stood still.
+    pub stalls: Arc<crate::stalls::Stalls>,
 }
 
 /// Sends heartbeats, and registers the broker again if the controllers forgot it.
@@ -62,6 +65,8 @@ pub struct Heartbeats {
     identity: BrokerIdentity,
     applied: watch::Receiver<MetadataVersion>,
     health: HealthSources,
+    // The latest measurement. A session sends each one once.
+    load: watch::Receiver<Option<internal::LoadReport>>,
     stop: watch::Receiver<bool>,
     status: watch::Sender<BrokerStatus>,
     // The pauses between heartbeats while the broker is fenced.
@@ -90,6 +95,7 @@ impl Heartbeats {
             identity,
             applied,
             health,
+            load: watch::channel(None).1,
             stop: stop_receiver,
             status,
             fenced_backoff,
@@ -104,9 +110,17 @@ impl Heartbeats {
     /// registers again. If another process took over the broker's id, this returns an error, which ends the
     /// broker.
     pub async fn run(mut self, shutdown: Shutdown) -> Result<(), RegisterError> {
+        let reports = watch::Sender::new(None);
+        self.load = reports.subscribe();
+        let replicas = Arc::clone(&self.health.replicas);
+        // Heartbeats never wait for a measurement, which reads from the disks.
+        let measuring =
+            load::measure(self.identity.node_id, replicas, self.link.intervals().heartbeat / 2, reports);
         tokio::select! {
-            ended = self.run_sessions() => ended,
+            biased;
             () = shutdown.triggered() => Ok(()),
+            () = measuring => Ok(()),
+            ended = self.run_sessions() => ended,
         }
     }
 
@@ -185,18 +199,26 @@ impl Heartbeats {
         }
     }
 
-    async fn open(&self) -> Result<Session, ApiError> {
+    async fn open(&mut self) -> Result<Session, ApiError> {
         let open = |mut client: ControllerServiceClient<Channel>, beats| async move {
             client.broker_session(beats).await
         };
-        Session::open(self.link.controllers(), self.beat(), open).await
+        // This may be another controller, which has no report yet.
+        self.load.mark_changed();
+        let first = self.beat();
+        Session::open(self.link.controllers(), first, open).await
     }
 
-    fn beat(&self) -> internal::BrokerSessionRequest {
-        let unreachable = self.health.unreachable.lasting(Instant::now());
+    fn beat(&mut self) -> internal::BrokerSessionRequest {
+        let unreachable = self.health.replicas.unreachable().lasting(Instant::now());
+        let latest = self.load.borrow_and_update();
+        let load = if latest.has_changed() { latest.clone() } else { None };
+        drop(latest);
         let report = internal::BrokerReport {
             has_full_disk: self.health.problems.count(ProblemKind::FullDisk) > 0,
             unreachable_broker_ids: unreachable.iter().map(|id| id.get()).collect(),
+            load,
+            stalled_ms: self.health.stalls.recent_ms(Instant::now()),
         };
         internal::BrokerSessionRequest { heartbeat: Some(self.heartbeat()), report: Some(report) }
     }

@@ -7,13 +7,13 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::metadata::limits::MAX_PARTITION_CHANGES;
-use thalweg_core::{BrokerId, ErrorCode, PartitionId, TopicId};
 use thalweg_partition::replicas::leader_state::{JOIN_HOLD, Outcome};
 use thalweg_partition::replicas::{IsrProposal, Partition};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_runtime::blocking;
+use thalweg_types::limits::MAX_PARTITION_CHANGES;
+use thalweg_types::{BrokerId, ErrorCode, PartitionId, TopicId};
 use tokio::time::Instant;
 
 /// The pause before a failed change is requested again.
@@ -105,8 +105,6 @@ impl IsrUpdater {
         };
         let image = self.reports.engine.metadata.snapshot();
         let max_lag = self.reports.config.replication.lag_time_max;
-        let active =
-            |id: BrokerId| image.broker(id).filter(|broker| broker.is_active()).map(|broker| broker.epoch);
         let mut changes: Vec<Change> = Vec::new();
         let mut holding = false;
         let in_backoff = self.backoff_until.is_some_and(|until| Instant::now() < until);
@@ -124,7 +122,16 @@ impl IsrUpdater {
                 self.waiting.insert(key, partition);
                 continue;
             }
-            if let Some(proposal) = partition.propose_isr(own_epoch, max_lag, active) {
+            let metadata = image.topic_by_id(key.0).and_then(|topic| Some((topic, topic.partition(key.1)?)));
+            let member_epoch = |id: BrokerId| {
+                let is_left_out =
+                    metadata.is_some_and(|(topic, now)| image.leaves_out_of_isr(topic, now, id));
+                image
+                    .broker(id)
+                    .filter(|broker| broker.is_active() && !is_left_out)
+                    .map(|broker| broker.epoch)
+            };
+            if let Some(proposal) = partition.propose_isr(own_epoch, max_lag, member_epoch) {
                 changes.push((Arc::clone(&partition), proposal));
             }
             holding |= partition.is_high_watermark_held();
@@ -202,7 +209,7 @@ async fn send(reports: Arc<Reports>, own_epoch: i64, changes: Vec<Change>) -> Ve
 }
 
 fn change(partition: &Partition, proposal: &IsrProposal) -> internal::PartitionChange {
-    let member = |member: &thalweg_core::metadata::command::BrokerRef| internal::IsrMember {
+    let member = |member: &thalweg_metadata::command::BrokerRef| internal::IsrMember {
         broker_id: member.id.get(),
         broker_epoch: member.epoch.get(),
     };

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::time::Duration;
-use thalweg_core::metadata::{MetadataImage, PartitionImage};
-use thalweg_core::{BrokerId, TopicPartition};
+use thalweg_cluster_tasks::elected;
+use thalweg_metadata::{MetadataImage, PartitionImage};
 use thalweg_proto::internal::v1 as internal;
+use thalweg_types::{BrokerId, TopicPartition};
 use tokio::time::Instant;
 
 /// A partition without a leader is not a problem until this time has passed, because brokers start one after
@@ -30,11 +31,11 @@ pub enum Reason {
 /// The reason for each partition that has no leader.
 pub type Reasons = BTreeMap<TopicPartition, Reason>;
 
-/// Finds partitions that no running broker can lead, according to the metadata. Only the first active broker
+/// Finds partitions that no running broker can lead, according to the metadata. Only the elected broker
 /// reports them. Returns the partitions to list one by one, and the number of further ones.
 pub fn offline_partitions(image: &MetadataImage, me: BrokerId) -> (Reasons, usize) {
     let (mut reasons, mut more) = (Reasons::new(), 0);
-    if image.counts().offline == 0 || image.active_brokers().next().is_none_or(|first| first.id != me) {
+    if image.counts().offline == 0 || elected(image) != Some(me) {
         return (reasons, more);
     }
     for topic in image.topics() {
@@ -157,12 +158,12 @@ impl LeaderlessSince {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::metadata::command::{
+    use thalweg_metadata::command::{
         BeginRecovery, BrokerRef, CreateTopic, InitCluster, PlacementSpec, Recovery, RegisterBroker,
     };
-    use thalweg_core::metadata::image::FEATURE_LEVEL;
-    use thalweg_core::metadata::{Command, apply};
-    use thalweg_core::{ClusterId, MetadataVersion, TopicId, TopicName};
+    use thalweg_metadata::{Command, apply};
+    use thalweg_types::feature_level::FEATURE_LEVEL;
+    use thalweg_types::{ClusterId, MetadataVersion, TopicId, TopicName};
 
     fn run(image: &mut MetadataImage, command: Command) {
         let version = MetadataVersion(image.version().get() + 1);

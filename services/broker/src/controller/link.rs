@@ -4,10 +4,10 @@ use super::metadata_read_index::VersionReads;
 use crate::config::{BrokerConfig, BrokerIntervals, ConfigError};
 use parking_lot::Mutex;
 use std::sync::Arc;
-use thalweg_client::controllers::{Controllers, Timing};
-use thalweg_core::{BrokerEpoch, MetadataVersion};
+use thalweg_controller_client::{Controllers, Timing};
 use thalweg_proto::ApiError;
 use thalweg_runtime::Dialer;
+use thalweg_types::{BrokerEpoch, MetadataVersion};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -76,11 +76,10 @@ impl ControllerLink {
     }
 
     /// The metadata version at some time after this call began, confirmed by a majority of the controllers.
-    /// So the answer cannot come from a former leader that does not know that it was replaced. `None` if the
-    /// controller is too old to answer this question.
+    /// So the answer cannot come from a former leader that does not know that it was replaced.
     ///
     /// Errors: `CONTROLLER_NOT_AVAILABLE`, `REQUEST_TIMED_OUT`, after 1.25 seconds at most.
-    pub async fn current_version(&self) -> Result<Option<MetadataVersion>, ApiError> {
+    pub async fn current_version(&self) -> Result<MetadataVersion, ApiError> {
         self.version_reads.current(Arc::clone(&self.controllers)).await
     }
 

@@ -4,10 +4,10 @@
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_client::controllers::{Controllers, Repeat, timed};
-use thalweg_core::{ErrorCode, MetadataVersion};
+use thalweg_controller_client::{Controllers, Repeat, timed};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
+use thalweg_types::{ErrorCode, MetadataVersion};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -35,26 +35,20 @@ struct State {
     begun: u64,
     answered: u64,
     // The result of the read `answered`.
-    version: Option<MetadataVersion>,
+    version: MetadataVersion,
     failed: Option<(Instant, ApiError)>,
 }
 
 impl VersionReads {
     /// The metadata version at some time after this call began.
-    pub(super) async fn current(
-        &self,
-        controllers: Arc<Controllers>,
-    ) -> Result<Option<MetadataVersion>, ApiError> {
+    pub(super) async fn current(&self, controllers: Arc<Controllers>) -> Result<MetadataVersion, ApiError> {
         self.read(move || ask(Arc::clone(&controllers))).await
     }
 
     /// Returns the result of a read that begins after this call.
-    async fn read<F>(
-        &self,
-        call: impl Fn() -> F + Send + 'static,
-    ) -> Result<Option<MetadataVersion>, ApiError>
+    async fn read<F>(&self, call: impl Fn() -> F + Send + 'static) -> Result<MetadataVersion, ApiError>
     where
-        F: Future<Output = Result<Option<MetadataVersion>, ApiError>> + Send + 'static,
+        F: Future<Output = Result<MetadataVersion, ApiError>> + Send + 'static,
     {
         let mut states = self.0.subscribe();
         let (mut number, mut must_start, mut failed) = (0, false, None);
@@ -88,7 +82,7 @@ impl VersionReads {
     /// Makes calls for as long as callers wait for new reads.
     async fn run<F>(self, call: impl Fn() -> F + Send)
     where
-        F: Future<Output = Result<Option<MetadataVersion>, ApiError>> + Send,
+        F: Future<Output = Result<MetadataVersion, ApiError>> + Send,
     {
         loop {
             let mut is_wanted = false;
@@ -104,7 +98,10 @@ impl VersionReads {
             let answer = call().await;
             self.0.send_modify(|state| {
                 match answer {
-                    Ok(version) => (state.version, state.failed) = (version, None),
+                    Ok(version) => {
+                        state.version = version;
+                        state.failed = None;
+                    }
                     Err(error) => {
                         // Callers that wait for the next read get this error too.
                         state.begun = state.wanted;
@@ -117,7 +114,7 @@ impl VersionReads {
     }
 }
 
-async fn ask(controllers: Arc<Controllers>) -> Result<Option<MetadataVersion>, ApiError> {
+async fn ask(controllers: Arc<Controllers>) -> Result<MetadataVersion, ApiError> {
     let answer = controllers.call(Repeat::Safe, CALL_TIMEOUT, |target| {
         let mut client = Controllers::client(&target.channel);
         let request =
@@ -125,7 +122,7 @@ async fn ask(controllers: Arc<Controllers>) -> Result<Option<MetadataVersion>, A
         async move { Ok(client.describe_quorum(request).await?.into_inner()) }
     });
     let answer = tokio::time::timeout(CALL_TIMEOUT, answer).await.map_err(|_| no_answer())??;
-    Ok(answer.metadata_version.map(MetadataVersion))
+    answer.metadata_version.map(MetadataVersion).ok_or_else(no_answer)
 }
 
 fn no_answer() -> ApiError {
@@ -154,10 +151,10 @@ mod tests {
             Arc::new(CountedCalls { begun: AtomicU64::new(0), permits: Semaphore::new(0) })
         }
 
-        async fn ask(self: Arc<Self>) -> Result<Option<MetadataVersion>, ApiError> {
+        async fn ask(self: Arc<Self>) -> Result<MetadataVersion, ApiError> {
             let number = self.begun.fetch_add(1, Ordering::Relaxed) + 1;
             self.permits.acquire().await.unwrap().forget();
-            Ok(Some(MetadataVersion(number)))
+            Ok(MetadataVersion(number))
         }
     }
 
@@ -177,11 +174,11 @@ mod tests {
         let others = futures_util::future::join_all((0..100).map(|_| call()));
         calls.permits.add_permits(2);
         for answer in tokio::time::timeout(LONG, others).await.unwrap() {
-            assert_eq!(answer.unwrap(), Some(MetadataVersion(2)));
+            assert_eq!(answer.unwrap(), MetadataVersion(2));
         }
         assert_eq!(calls.begun.load(Ordering::Relaxed), 2);
         // The idle caller gets the latest result.
-        assert_eq!(idle.await.unwrap(), Some(MetadataVersion(2)));
+        assert_eq!(idle.await.unwrap(), MetadataVersion(2));
     }
 
     #[tokio::test]
@@ -190,7 +187,7 @@ mod tests {
         let fails = || async { Err(no_answer()) };
         let (one, other) = tokio::join!(version_reads.read(fails), version_reads.read(fails));
         assert!(one.is_err() && other.is_err());
-        let succeeds = || async { Ok(Some(MetadataVersion(1))) };
+        let succeeds = || async { Ok(MetadataVersion(1)) };
         assert!(version_reads.read(succeeds).await.is_err(), "within the pause");
     }
 

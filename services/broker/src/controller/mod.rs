@@ -2,7 +2,7 @@
 //! on behalf of clients.
 //!
 //! The connections to the controllers and the watch that updates the metadata are in
-//! [`thalweg_client::controllers`].
+//! [`thalweg_controller_client`].
 
 mod calls;
 mod for_logs;
@@ -11,6 +11,7 @@ mod heartbeat;
 pub mod isr;
 mod leaderless;
 mod link;
+mod load;
 mod metadata_read_index;
 mod parts;
 mod registration;

@@ -2,10 +2,10 @@
 
 use super::link::ControllerLink;
 use std::time::Duration;
-use thalweg_client::controllers::{Registration, timed};
-use thalweg_core::{BrokerEpoch, BrokerId, ClusterId, ErrorCode, MetadataVersion, Retriable};
+use thalweg_controller_client::{Registration, timed};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
+use thalweg_types::{BrokerEpoch, BrokerId, ClusterId, ErrorCode, MetadataVersion, Retriable};
 use tokio::time::Instant;
 
 /// What a broker registers with. Most of it stays the same for the life of the process.

@@ -7,13 +7,12 @@ use crate::controller::ControllerLink;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::{BrokerId, ErrorCode, MetadataVersion, TopicId};
 use thalweg_partition::SetAside;
 use thalweg_partition::problems::ProblemKind;
 use thalweg_partition::recovery::{PreviousMetadata, held_replicas, set_aside_topics};
-use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_runtime::blocking;
+use thalweg_types::{BrokerId, MetadataVersion, TopicId};
 use tokio::time::Instant;
 
 /// The time between two reports while there is something to report.
@@ -182,7 +181,9 @@ impl Reporter {
                     self.restore_access(&access).await;
                 }
             }
-            Err(error) => self.refused(&error),
+            Err(error) => {
+                tracing::debug!(%error, "the controllers refused or did not receive a report of this broker's data");
+            }
         }
         true
     }
@@ -200,16 +201,6 @@ impl Reporter {
             }
         }
         saved_access::explain(&self.reports, answer);
-    }
-
-    fn refused(&self, error: &ApiError) {
-        tracing::debug!(%error, "the controllers refused or did not receive a report of this broker's data");
-        if self.outdated.is_some() && error.code == ErrorCode::IncompatibleFeatureLevel {
-            let message = "the controllers' metadata is older than this broker's logs, and partitions wait for a later leader epoch";
-            let remedy =
-                "raise the feature level, which brings the recovery: thalweg cluster features upgrade";
-            self.reports.engine.problems.set(ProblemKind::WaitingPartition, "", message, remedy);
-        }
     }
 
     async fn delete(&self, topics: Vec<bytes::Bytes>) {

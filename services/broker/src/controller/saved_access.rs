@@ -3,9 +3,8 @@
 
 use super::Reports;
 use std::time::Duration;
-use thalweg_core::access::SET_ASIDE_ACCESS;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::features::ACCESS_RESTORE_LEVEL;
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::access::SET_ASIDE_ACCESS;
 use thalweg_partition::problems::ProblemKind;
 use thalweg_proto::ApiError;
 use thalweg_proto::access::change_to_proto;
@@ -14,8 +13,7 @@ use thalweg_proto::internal::v1 as internal;
 /// The subject of the problems' messages.
 const DATA: &str = "users, tokens, rules, roles and quotas";
 
-/// The report about `saved`, the metadata of another history. `None` if there is nothing to restore, or if
-/// the feature level does not allow it.
+/// The report about `saved`, the metadata of another history. `None` if there is nothing to restore.
 pub fn report(
     reports: &Reports,
     now: &MetadataImage,
@@ -24,11 +22,6 @@ pub fn report(
     let saved = saved.filter(|saved| now.lacks_access_of(saved));
     if saved.is_none() && now.access().restoring().is_none() {
         reports.engine.problems.clear(ProblemKind::DataSetAside, SET_ASIDE_ACCESS);
-        return None;
-    }
-    if now.feature_level() < ACCESS_RESTORE_LEVEL {
-        let message = format!("this broker has saved newer {DATA} than the controllers have");
-        set_problem(reports, message, "restore them with \"thalweg cluster features upgrade\"".to_owned());
         return None;
     }
     let saved = saved.map(|saved| internal::SavedAccess {

@@ -4,15 +4,15 @@ use super::ControllerLink;
 use futures_util::FutureExt;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_client::controllers::{Controllers, Repeat, timed};
-use thalweg_core::metadata::Command;
-use thalweg_core::metadata::codec::encode_command;
-use thalweg_core::metadata::tier::TierChange;
-use thalweg_core::{ErrorCode, MetadataVersion};
+use thalweg_controller_client::{Controllers, Repeat, timed};
+use thalweg_metadata::Command;
+use thalweg_metadata::codec::encode_command;
+use thalweg_metadata::tier::TierChange;
 use thalweg_partition::Engine;
 use thalweg_partition::tier::TierContext;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
+use thalweg_types::{ErrorCode, MetadataVersion};
 
 /// The parts of the broker that the partition engine needs for its work with the store.
 pub fn tier_context(engine: &Arc<Engine>, link: &Arc<ControllerLink>) -> TierContext {

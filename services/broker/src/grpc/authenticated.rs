@@ -1,5 +1,5 @@
 //! [`Authenticated`]: authenticates a call before its body is read, applies the caller's quota, and ends
-//! streams whose caller has lost its rights.
+//! streams whose caller has lost its rights. It first refuses a call that is meant for another cluster.
 
 use super::methods::method_of;
 use super::paced_body::PacedBody;
@@ -15,14 +15,17 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use thalweg_core::access::bearer_token;
 use thalweg_http::Admission;
 use thalweg_proto::ApiError;
+use thalweg_proto::error::{CLUSTER_ID_HEADER, OTHER_CLUSTER_TRAILER};
 use thalweg_runtime::server::OpenHandshake;
 use thalweg_runtime::tls::{PeerName, RefusedCertificate};
+use thalweg_types::access::bearer_token;
+use thalweg_types::{ClusterId, ErrorCode};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
+use tonic::metadata::MetadataValue;
 use tonic::server::NamedService;
 
 /// Adds an [`Access`] to each request, if access is checked.
@@ -30,12 +33,19 @@ use tonic::server::NamedService;
 pub struct Authenticated<S> {
     inner: S,
     control: Option<Arc<AccessControl>>,
+    cluster: Option<ClusterId>,
 }
 
 impl<S> Authenticated<S> {
-    /// Checks the callers of `inner` if `control` is set and turned on.
-    pub fn new(inner: S, control: Option<&Arc<AccessControl>>) -> Authenticated<S> {
-        Authenticated { inner, control: control.filter(|control| control.is_on()).map(Arc::clone) }
+    /// Checks the callers of `inner` if `control` is set and turned on. With `cluster`, refuses calls that name
+    /// another cluster.
+    pub fn new(
+        inner: S,
+        control: Option<&Arc<AccessControl>>,
+        cluster: Option<&ClusterId>,
+    ) -> Authenticated<S> {
+        let control = control.filter(|control| control.is_on()).map(Arc::clone);
+        Authenticated { inner, control, cluster: cluster.cloned() }
     }
 }
 
@@ -59,6 +69,12 @@ where
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        if let (Some(own), Some(named)) = (&self.cluster, request.headers().get(CLUSTER_ID_HEADER))
+            && named.as_bytes() != own.0.as_bytes()
+        {
+            let refusal: Answer = Ok(other_cluster().into_http());
+            return Either::Right(Box::pin(std::future::ready(refusal)));
+        }
         let Some(control) = &self.control else {
             return Either::Left(self.inner.call(request));
         };
@@ -97,6 +113,14 @@ where
             }))
         }))
     }
+}
+
+/// The refusal of a call that names another cluster.
+fn other_cluster() -> Status {
+    let message = format!("this broker belongs to another cluster than the header {CLUSTER_ID_HEADER} names");
+    let mut status = ApiError::new(ErrorCode::InconsistentClusterId, message).to_status();
+    status.metadata_mut().insert(OTHER_CLUSTER_TRAILER, MetadataValue::from_static("true"));
+    status
 }
 
 /// Waits until the caller's quota lets a call begin. Of the calls of one HTTP request, only the first one with

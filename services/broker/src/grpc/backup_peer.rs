@@ -1,7 +1,7 @@
 //! `BackupPeerService`: the calls between brokers for restore points and restores.
 
 use std::sync::Arc;
-use thalweg_backups::Backups;
+use thalweg_backup::Backups;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::backup_peer_service_server::BackupPeerService;
 use tonic::{Request, Response, Status};

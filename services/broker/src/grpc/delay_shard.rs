@@ -3,12 +3,12 @@
 use super::deadline;
 use std::sync::Arc;
 use thalweg_cluster_logs::api::DEFAULT_TIMEOUT;
-use thalweg_core::ErrorCode;
 use thalweg_delays::Delays;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::delay_shard_service_server::DelayShardService;
 use thalweg_runtime::byte_budget::{ByteBudget, Charge};
+use thalweg_types::ErrorCode;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 

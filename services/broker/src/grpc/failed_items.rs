@@ -1,6 +1,6 @@
-//! Turns the failed items of a response into the error of the call (ADR 60).
+//! Turns the failed items of a response into the error of the call (design/protocols.md).
 
-use crate::access::{Caller, Source};
+use crate::access::{CallOrigin, Caller};
 use futures_util::{StreamExt, TryStreamExt};
 use http::{HeaderMap, HeaderValue};
 use prost::Message;
@@ -28,7 +28,7 @@ impl OnFailedItem {
     /// The choice in the headers of a request. A server that forwards a call always needs each result.
     pub fn of(caller: &Caller, headers: &HeaderMap) -> Result<OnFailedItem, ApiError> {
         match headers.get(ITEM_ERRORS_HEADER).map(HeaderValue::as_bytes) {
-            None if caller.source == Source::Client => Ok(OnFailedItem::Fail),
+            None if caller.source == CallOrigin::Client => Ok(OnFailedItem::Fail),
             Some(value) if value != ITEM_ERRORS_IN_RESPONSE.as_bytes() => {
                 let message = format!(
                     "the header {ITEM_ERRORS_HEADER} can only have the value {ITEM_ERRORS_IN_RESPONSE}"
@@ -101,7 +101,7 @@ fn with_partial_write_as_error(mut message: v1::ProduceStreamResponse) -> v1::Pr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::ErrorCode;
+    use thalweg_types::ErrorCode;
 
     #[test]
     fn a_final_error_stands_for_all_failed_items() {

@@ -26,7 +26,8 @@ pub(super) fn wrap<S>(
         };
         let inbound = Messages::new(request.into_body(), &budget, max_message_bytes);
         let inbound = Box::pin(all_normalized(caller.source, inbound));
-        zero_copy_body::respond(handler.operations.fetch_stream(caller, inbound))
+        let charge = handler.operations.answer_budget(caller.source).charge(0);
+        zero_copy_body::respond_counted(handler.operations.fetch_stream(caller, inbound), charge)
     })
 }
 

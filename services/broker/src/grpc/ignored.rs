@@ -93,6 +93,8 @@ pub fn tail(request: &v1::TailRequest) -> Result<(), ApiError> {
             "timestamp_ms",
             "without TAIL_START_TIMESTAMP",
         ),
+        (request.decode && request.filter.is_empty(), "decode", "without filter"),
+        (request.iso_times && !request.decode, "iso_times", "without decode"),
     ])
 }
 

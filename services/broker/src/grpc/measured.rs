@@ -12,12 +12,13 @@ use http::{Method, Request, Response};
 use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
-use thalweg_core::ErrorCode;
 use thalweg_http::{Admission, Front, SentRecords};
-use thalweg_proto::{ApiError, item_errors, v1};
+use thalweg_proto::item_errors::{self, Item};
+use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::layers::panic::PANIC_MESSAGE;
 use thalweg_runtime::layers::stall::STALL_MESSAGE;
 use thalweg_runtime::server::{CallObserver, Calls, ObservedCall, WebFront};
+use thalweg_types::{ErrorCode, TopicName};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
@@ -98,7 +99,7 @@ pub(super) fn note_item_errors<T: Any>(response: &mut tonic::Response<T>) {
     let mut failed = item_errors::of(message);
     if message.is::<v1::MetadataResponse>() {
         // Clients name an impossible topic to ask for the brokers alone.
-        failed.retain(|item| item.error.code != ErrorCode::InvalidTopicName as i32);
+        failed.retain(|one| !matches!(one.item, Item::Named(_, name) if TopicName::new(name).is_err()));
     }
     if let Some(error) = worst_item(failed.iter().map(|item| item.error)) {
         response.extensions_mut().insert(error);

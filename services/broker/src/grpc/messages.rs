@@ -191,8 +191,8 @@ mod tests {
     use super::*;
     use futures_util::{FutureExt, StreamExt, stream};
     use http_body::Frame;
-    use thalweg_core::ErrorCode;
     use thalweg_proto::{ApiError, v1};
+    use thalweg_types::ErrorCode;
 
     const MAX_MESSAGE_BYTES: usize = 1 << 20;
 

@@ -1,20 +1,14 @@
 //! Serves one method of a service here instead of in the generated server. This is for streams whose messages
 //! must not be copied, or whose incomplete requests are counted.
-//!
-//! It also keeps the memory charge of a unary answer until the answer is sent.
 
 use super::zero_copy_body;
-use bytes::Bytes;
 use futures_util::Stream;
-use futures_util::future::{Either, FutureExt, Map, Ready, ready};
+use futures_util::future::{BoxFuture, Either, FutureExt, ready};
 use http::{HeaderValue, Request, Response};
 use std::convert::Infallible;
-use std::future::Future;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use thalweg_cluster_logs::peers::map_frames::map_frames;
 use thalweg_proto::codec::Codec as ProtoCodec;
-use thalweg_runtime::byte_budget::Charge;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codec::{Codec, EncodeBody, SingleMessageCompressionOverride};
@@ -23,7 +17,7 @@ use tonic::server::NamedService;
 use tonic_prost::prost::Message;
 
 /// The function that serves the method.
-type Serve = Arc<dyn Fn(Request<Body>) -> Response<Body> + Send + Sync>;
+type Serve = Arc<dyn Fn(Request<Body>) -> BoxFuture<'static, Response<Body>> + Send + Sync>;
 
 /// Serves one method itself and passes all other calls to the generated server.
 #[derive(Clone)]
@@ -40,6 +34,15 @@ impl<S> MethodOverride<S> {
         path: &'static str,
         serve: impl Fn(Request<Body>) -> Response<Body> + Send + Sync + 'static,
     ) -> MethodOverride<S> {
+        MethodOverride::with_async(inner, path, move |request| ready(serve(request)).boxed())
+    }
+
+    /// Like [`new`](Self::new), for a method that must wait before it has the head of its response.
+    pub fn with_async(
+        inner: S,
+        path: &'static str,
+        serve: impl Fn(Request<Body>) -> BoxFuture<'static, Response<Body>> + Send + Sync + 'static,
+    ) -> MethodOverride<S> {
         MethodOverride { inner, path, serve: Arc::new(serve) }
     }
 }
@@ -53,11 +56,10 @@ type Answer = Result<Response<Body>, Infallible>;
 impl<S> Service<Request<Body>> for MethodOverride<S>
 where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
-    S::Future: Future<Output = Answer>,
 {
     type Response = Response<Body>;
     type Error = Infallible;
-    type Future = Either<Ready<Answer>, Map<S::Future, fn(Answer) -> Answer>>;
+    type Future = Either<BoxFuture<'static, Answer>, S::Future>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         self.inner.poll_ready(context)
@@ -66,9 +68,9 @@ where
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         // The generated server refuses compressed requests, as for all other methods.
         if request.uri().path() != self.path || !zero_copy_body::is_plain(&request) {
-            return Either::Right(self.inner.call(request).map(charged as fn(Answer) -> Answer));
+            return Either::Right(self.inner.call(request));
         }
-        Either::Left(ready(Ok((self.serve)(request))))
+        Either::Left((self.serve)(request).map(Ok).boxed())
     }
 }
 
@@ -84,28 +86,4 @@ where
     let grpc = HeaderValue::from_static("application/grpc");
     response.headers_mut().insert(http::header::CONTENT_TYPE, grpc);
     response
-}
-
-/// Keeps the charge of an answer until its bytes are sent.
-fn charged(answer: Answer) -> Answer {
-    answer.map(|mut answer| match answer.extensions_mut().remove::<Arc<Charge>>() {
-        Some(charge) => answer.map(|body| {
-            let held = move |bytes| Bytes::from_owner(ChargedBytes { bytes, _charge: Arc::clone(&charge) });
-            map_frames(body, move |frame| Ok(frame.map_data(&held)))
-        }),
-        None => answer,
-    })
-}
-
-/// One frame of a body, with the charge. The transport drops the body when it has read its end, while most of
-/// the data can still wait for the peer's flow-control window. So the data itself must keep the charge.
-struct ChargedBytes {
-    bytes: Bytes,
-    _charge: Arc<Charge>,
-}
-
-impl AsRef<[u8]> for ChargedBytes {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
 }

@@ -48,6 +48,8 @@ fn class_of(name: &str) -> Option<Method> {
         | "ReassignPartitions"
         | "ListReassignments"
         | "DrainBroker"
+        | "DescribeBalancer"
+        | "AlterBalancer"
         | "UnregisterBroker"
         | "UnregisterCoordinator"
         | "AddVoter"
@@ -78,7 +80,7 @@ fn class_of(name: &str) -> Option<Method> {
         "DescribeDelays" | "CancelDelayedRecords" => Method::Small,
         // GroupService
         "Join" | "Leave" | "CommitOffsets" | "FetchOffsets" | "ListGroups" | "DescribeGroups"
-        | "DeleteGroups" | "DeleteOffsets" | "ResetOffsets" => Method::Small,
+        | "DeleteGroups" | "DeleteOffsets" | "ResetOffsets" | "ConfigureGroup" => Method::Small,
         // LoginService
         "Login" | "ChangePassword" => Method::Small,
         // ProducerService

@@ -1,7 +1,7 @@
 //! `MirrorPeerService`: the calls between brokers about mirrors.
 
 use std::sync::Arc;
-use thalweg_mirrors::Mirrors;
+use thalweg_mirror::Mirrors;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::mirror_peer_service_server::MirrorPeerService;
 use tonic::{Request, Response, Status};

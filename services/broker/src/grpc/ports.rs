@@ -8,22 +8,22 @@ use super::mirror_peer::MirrorPeer;
 use super::produce::Produce;
 use super::queue_log::QueueLog;
 use super::receive_budget::ReceiveBudget;
+use super::task_peer::TaskPeer;
 use super::too_large::TooLarge;
 use super::{
-    Handler, Listener, fetch_stream, group_log, produce_stream, replication, subscribe, transaction_marker,
-    work,
+    Handler, Listener, fetch_stream, group_log, produce_stream, replication, subscribe, tail,
+    transaction_marker, work,
 };
 use crate::access::{AccessControl, Protocol};
 use crate::config::BrokerConfig;
 use crate::parts::Parts;
 use std::sync::Arc;
-use thalweg_core::ClusterId;
-use thalweg_core::delay::MAX_RECORD_BYTES;
 use thalweg_http::{Front, Settings};
 use thalweg_proto::internal::v1::backup_peer_service_server::BackupPeerServiceServer;
 use thalweg_proto::internal::v1::delay_shard_service_server::DelayShardServiceServer;
 use thalweg_proto::internal::v1::mirror_peer_service_server::MirrorPeerServiceServer;
 use thalweg_proto::internal::v1::queue_log_service_server::QueueLogServiceServer;
+use thalweg_proto::internal::v1::task_peer_service_server::TaskPeerServiceServer;
 use thalweg_proto::internal::v1::transaction_marker_service_server::TransactionMarkerServiceServer;
 use thalweg_proto::v1::{
     access_service_server::AccessServiceServer, admin_service_server::AdminServiceServer,
@@ -37,6 +37,8 @@ use thalweg_proto::v1::{
 use thalweg_runtime::GrpcServer;
 use thalweg_runtime::byte_budget::ByteBudget;
 use thalweg_runtime::server::{BuildError, DEFAULT_MAX_HEADER_LIST_SIZE, GrpcServerBuilder};
+use thalweg_types::ClusterId;
+use thalweg_types::delay::MAX_RECORD_BYTES;
 
 /// How many calls another broker may have open here at the same time. Each serves a stream or call of one of
 /// its clients. HTTP/2 would silently delay further calls.
@@ -70,9 +72,11 @@ fn for_clients(parts: &Parts, protocol: Protocol) -> Result<GrpcServer, BuildErr
     let delays = DelayServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
     let backups = BackupServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
     let mirrors = MirrorServiceServer::new(handler.clone()).max_decoding_message_size(max_message_bytes);
-    let limits = Limits { control: Some(operations.access_control()), budget, max_message_bytes };
+    let image = parts.engine.metadata.snapshot();
+    let cluster = image.cluster_id();
+    let limits = Limits { control: Some(operations.access_control()), cluster, budget, max_message_bytes };
     // A caller that logs in has no credential yet.
-    let logins = Limits { control: None, budget, max_message_bytes: MAX_LOGIN_REQUEST };
+    let logins = Limits { control: None, max_message_bytes: MAX_LOGIN_REQUEST, ..limits };
     let login = LoginServiceServer::new(handler.clone()).max_decoding_message_size(MAX_LOGIN_REQUEST);
     on_both_ports(groups(builder, &handler, limits), &handler, broker, limits)
         .service(limits.around(clusters))
@@ -84,6 +88,7 @@ fn for_clients(parts: &Parts, protocol: Protocol) -> Result<GrpcServer, BuildErr
         .service(logins.around(login))
         .build()
         .map(|server| server.observed_by(operations.requests().clone()))
+        .map(|server| server.limit_responses("/", Arc::clone(&parts.local.answers)))
 }
 
 /// The same services for the HTTP port, behind the front end of `thalweg-http`.
@@ -109,6 +114,8 @@ pub fn web(parts: &Parts, cluster_id: &ClusterId) -> Result<GrpcServer, BuildErr
 struct Limits<'a> {
     /// Who may do what. `None` on the port for other servers.
     control: Option<&'a Arc<AccessControl>>,
+    /// The only cluster that a call may name. `None` on the port for other servers.
+    cluster: Option<&'a ClusterId>,
     /// The memory of incomplete requests.
     budget: &'a Arc<ByteBudget>,
     max_message_bytes: usize,
@@ -121,7 +128,7 @@ impl Limits<'_> {
 
     /// Like [`around`](Self::around), for a service that counts its incomplete requests itself.
     fn around_streams<S>(self, service: S) -> Authenticated<TooLarge<S>> {
-        Authenticated::new(TooLarge::new(service, self.max_message_bytes), self.control)
+        Authenticated::new(TooLarge::new(service, self.max_message_bytes), self.control, self.cluster)
     }
 }
 
@@ -137,7 +144,7 @@ pub fn internal(parts: &Parts) -> Result<GrpcServer, BuildError> {
     config.max_concurrent_streams = config.max_concurrent_streams.max(FORWARDED_CALLS);
     config.max_pending_accept_reset_streams = config.max_pending_accept_reset_streams.max(FORWARDED_RESETS);
     let max_message_bytes = parts.config.limits.max_control_request_bytes();
-    let limits = Limits { control: None, budget: &budget, max_message_bytes };
+    let limits = Limits { control: None, cluster: None, budget: &budget, max_message_bytes };
     let builder =
         GrpcServer::builder("broker-internal").config(config).descriptors(thalweg_proto::FILE_DESCRIPTOR_SET);
     let handler = Handler { operations: Arc::clone(&parts.operations), listener: Listener::Internal };
@@ -156,15 +163,19 @@ pub fn internal(parts: &Parts) -> Result<GrpcServer, BuildError> {
     let backups = BackupPeerServiceServer::new(BackupPeer(Arc::clone(&parts.features.backups)))
         .max_decoding_message_size(MAX_BACKUP_STEP);
     let mirrors = MirrorPeerServiceServer::new(MirrorPeer(Arc::clone(&parts.features.mirrors)));
+    let tasks = TaskPeerServiceServer::new(TaskPeer(Arc::clone(&parts.features.tasks)));
     let builder = builder
         .service(Limits { max_message_bytes: MAX_BACKUP_STEP, ..limits }.around(backups))
         .service(limits.around(mirrors.max_decoding_message_size(max_message_bytes)))
+        .service(limits.around(tasks.max_decoding_message_size(max_message_bytes)))
         .service(Limits { max_message_bytes: max_batch_bytes, ..limits }.around(shards))
         .service(limits.around(queues.max_decoding_message_size(max_message_bytes)))
         .service(replication::service(&parts.local, &parts.warnings))
         .service(group_log::service(&parts.features.logs, &budget))
         .service(limits.around(markers.max_decoding_message_size(max_message_bytes)));
-    on_both_ports(builder, &handler, &parts.config, limits).build()
+    let server = on_both_ports(builder, &handler, &parts.config, limits).build()?;
+    // Only reads count: replication has limits of its own.
+    Ok(server.limit_responses("/thalweg.v1.ConsumerService/", Arc::clone(&parts.local.answers_internal)))
 }
 
 /// Adds the services for producing, reading, transactions and administration.
@@ -186,6 +197,7 @@ fn on_both_ports(
     let writes = produce_stream::wrap(producers, handler.clone(), Arc::clone(budget), max_request_bytes);
     let consumers = ReceiveBudget::new(consumers, Arc::clone(budget));
     let reads = fetch_stream::wrap(consumers, handler.clone(), Arc::clone(budget), max_message_bytes);
+    let reads = tail::wrap(reads, handler.clone(), Arc::clone(budget), max_message_bytes);
     builder
         .service(Limits { max_message_bytes: max_request_bytes, ..limits }.around_streams(writes))
         .service(limits.around_streams(reads))

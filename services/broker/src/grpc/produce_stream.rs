@@ -5,7 +5,7 @@ use super::messages::Messages;
 use super::method_override::{self, MethodOverride};
 use super::requests::prepared_writes;
 use super::{Handler, ignored};
-use crate::access::Source;
+use crate::access::CallOrigin;
 use futures_util::StreamExt;
 use std::sync::Arc;
 use thalweg_runtime::byte_budget::ByteBudget;
@@ -32,9 +32,9 @@ pub(super) fn wrap<S>(
         let inbound = Messages::new(request.into_body(), &budget, max_message_bytes);
         let inbound = prepared_writes(inbound);
         let inbound = match caller.source {
-            Source::Client => inbound.inspect(ignored::log_once()).boxed(),
+            CallOrigin::Client => inbound.inspect(ignored::log_once()).boxed(),
             // The broker that forwards the stream has logged the warning.
-            Source::Server { .. } => inbound.boxed(),
+            CallOrigin::Server { .. } => inbound.boxed(),
         };
         method_override::respond(on_failed.check_writes(handler.operations.produce_stream(caller, inbound)))
     })

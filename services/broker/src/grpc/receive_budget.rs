@@ -106,8 +106,8 @@ mod tests {
     use super::*;
     use futures_util::FutureExt;
     use std::future::poll_fn;
-    use thalweg_core::ErrorCode;
     use thalweg_proto::ApiError;
+    use thalweg_types::ErrorCode;
 
     const LIMIT: usize = 100_000;
 

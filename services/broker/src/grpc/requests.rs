@@ -1,6 +1,6 @@
 //! Prepares decoded requests for the operations, which know one form of a topic's id and no defaults of clients.
 
-use crate::access::Source;
+use crate::access::CallOrigin;
 use futures_util::{Stream, TryStreamExt};
 use std::any::Any;
 use thalweg_proto::v1::{fetch_stream_request, subscribe_request};
@@ -9,9 +9,9 @@ use tonic::Status;
 
 /// The request with each topic id in the form of its field. A client that names no isolation level reads committed
 /// records. The choice is made here, so that every leader to which the request is forwarded gets it explicitly.
-pub fn normalized<T: 'static>(source: Source, mut request: T) -> T {
+pub fn normalized<T: 'static>(source: CallOrigin, mut request: T) -> T {
     topic_ids::normalize(&mut request);
-    if source == Source::Client
+    if source == CallOrigin::Client
         && let Some(level) = isolation_level(&mut request)
         && *level == i32::from(v1::IsolationLevel::Unspecified)
     {
@@ -22,7 +22,7 @@ pub fn normalized<T: 'static>(source: Source, mut request: T) -> T {
 
 /// Applies [`normalized`] to each request of a stream.
 pub fn all_normalized<T: 'static>(
-    source: Source,
+    source: CallOrigin,
     requests: impl Stream<Item = Result<T, Status>>,
 ) -> impl Stream<Item = Result<T, Status>> {
     requests.map_ok(move |request| normalized(source, request))

@@ -4,7 +4,9 @@ use super::failed_items::OnFailedItem;
 use super::ignored;
 use super::measured::note_item_errors;
 use super::requests::{all_normalized, normalized, prepared_writes};
+use super::times;
 use super::{Handler, address, deadline};
+use crate::access::CallOrigin;
 use crate::operations::Answer;
 use std::sync::Arc;
 use thalweg_cluster_logs::stream::MessageStream;
@@ -24,12 +26,12 @@ use thalweg_proto::v1::schema_service_server::SchemaService;
 use thalweg_proto::v1::transaction_service_server::TransactionService;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Implements a service. Each method in the `unary` list calls the operation of its name. A function after a
-/// method refuses the [`ignored`] fields of its request. The items after the list become a part of the
+/// Implements a service. Each method in the `unary` list calls the operation of its name. The functions after a
+/// method refuse the [`ignored`] fields and the wrong [`times`] of a client's request. The items after the list become a part of the
 /// implementation as they are.
 macro_rules! service {
     (impl $Service:ident {
-        unary { $($method:ident($Request:ty) -> v1::$Answer:ident $(, $ignored:path)?;)+ }
+        unary { $($method:ident($Request:ty) -> v1::$Answer:ident $(, $check:path)*;)+ }
         $($other:tt)*
     }) => {
         #[tonic::async_trait]
@@ -38,7 +40,10 @@ macro_rules! service {
                 let mut caller = self.caller_of(&request)?;
                 let on_failed = OnFailedItem::of(&caller, request.metadata().as_ref())?;
                 caller.fails_on_any_error = on_failed == OnFailedItem::Fail;
-                $($ignored(request.get_ref())?;)?
+                // A broker's request may come from Kafka's port, which has other rules.
+                $(if caller.source == CallOrigin::Client {
+                    $check(request.get_ref())?;
+                })*
                 let answer = self.operations.$method(&caller, normalized(caller.source, request.into_inner())).await?;
                 let warning = on_failed.check(stringify!($Answer), &answer.message)?;
                 Ok(respond(answer, Vec::from_iter(warning)))
@@ -49,7 +54,7 @@ macro_rules! service {
     };
 }
 
-/// The response with an answer. The server keeps the answer's charge until the body is sent.
+/// The response with an answer. The head holds the answer's charge. From then on, the server counts the body.
 pub(super) fn respond<T: 'static>(answer: Answer<T>, warnings: ignored::Warnings) -> Response<T> {
     let mut response = Response::new(answer.message);
     if let Some(charge) = answer.charge {
@@ -99,6 +104,8 @@ service!(impl AdminService {
         reassign_partitions(v1::ReassignPartitionsRequest) -> v1::ReassignPartitionsResponse;
         list_reassignments(v1::ListReassignmentsRequest) -> v1::ListReassignmentsResponse;
         drain_broker(v1::DrainBrokerRequest) -> v1::DrainBrokerResponse;
+        describe_balancer(v1::DescribeBalancerRequest) -> v1::DescribeBalancerResponse;
+        alter_balancer(v1::AlterBalancerRequest) -> v1::AlterBalancerResponse;
         unregister_broker(v1::UnregisterBrokerRequest) -> v1::UnregisterBrokerResponse;
         unregister_coordinator(v1::UnregisterCoordinatorRequest) -> v1::UnregisterCoordinatorResponse;
         add_voter(v1::AddVoterRequest) -> v1::AddVoterResponse;
@@ -108,7 +115,7 @@ service!(impl AdminService {
         delete_set_aside(v1::DeleteSetAsideRequest) -> v1::DeleteSetAsideResponse;
         list_stored_topics(v1::ListStoredTopicsRequest) -> v1::ListStoredTopicsResponse;
         restore_stored_topic(v1::RestoreStoredTopicRequest) -> v1::RestoreStoredTopicResponse;
-        restore_stored_topics(v1::RestoreStoredTopicsRequest) -> v1::RestoreStoredTopicsResponse;
+        restore_stored_topics(v1::RestoreStoredTopicsRequest) -> v1::RestoreStoredTopicsResponse, times::restore_stored_topics;
         claim_store(v1::ClaimStoreRequest) -> v1::ClaimStoreResponse;
         skip_lost_segment(v1::SkipLostSegmentRequest) -> v1::SkipLostSegmentResponse;
         describe_features(v1::DescribeFeaturesRequest) -> v1::DescribeFeaturesResponse;
@@ -166,13 +173,29 @@ service!(impl MirrorService {
 
 service!(impl TransactionService {
     unary {
-        add_offsets(v1::AddOffsetsRequest) -> v1::AddOffsetsResponse, ignored::add_offsets;
         end_transaction(v1::EndTransactionRequest) -> v1::EndTransactionResponse;
         list_transactions(v1::ListTransactionsRequest) -> v1::ListTransactionsResponse;
         describe_transactions(v1::DescribeTransactionsRequest) -> v1::DescribeTransactionsResponse;
         abort_transaction(v1::AbortTransactionRequest) -> v1::AbortTransactionResponse;
         resolve_transaction(v1::ResolveTransactionRequest) -> v1::ResolveTransactionResponse;
         describe_producers(v1::DescribeProducersRequest) -> v1::DescribeProducersResponse;
+    }
+
+    async fn add_offsets(
+        &self,
+        request: Request<v1::AddOffsetsRequest>,
+    ) -> Result<Response<v1::AddOffsetsResponse>, Status> {
+        let mut caller = self.caller_of(&request)?;
+        let on_failed = OnFailedItem::of(&caller, request.metadata().as_ref())?;
+        caller.fails_on_any_error = on_failed == OnFailedItem::Fail;
+        let request = normalized(caller.source, request.into_inner());
+        if let Err(error) = ignored::add_offsets(&request) {
+            // The transaction must learn of the refusal, or it would commit without its offsets.
+            return Err(self.operations.refuse_offsets(&caller, &request, error).await.into());
+        }
+        let answer = self.operations.add_offsets(&caller, request).await?;
+        let warning = on_failed.check("AddOffsetsResponse", &answer.message)?;
+        Ok(respond(answer, Vec::from_iter(warning)))
     }
 });
 
@@ -224,7 +247,7 @@ service!(impl ConsumerService {
     unary {
         fetch(v1::FetchRequest) -> v1::FetchResponse;
         search(v1::SearchRequest) -> v1::SearchResponse;
-        list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse, ignored::list_offsets;
+        list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse, ignored::list_offsets, times::list_offsets;
     }
 
     type FetchStreamStream = MessageStream<v1::FetchStreamResponse>;
@@ -245,6 +268,7 @@ service!(impl ConsumerService {
         request: Request<v1::TailRequest>,
     ) -> Result<Response<MessageStream<v1::TailResponse>>, Status> {
         let caller = self.caller_of(&request)?;
+        times::tail(request.get_ref())?;
         ignored::tail(request.get_ref())?;
         let is_for_http_api = request.extensions().get::<thalweg_http::Admission>().is_some();
         let request = normalized(caller.source, request.into_inner());
@@ -268,7 +292,8 @@ service!(impl GroupService {
         describe_groups(v1::DescribeGroupsRequest) -> v1::DescribeGroupsResponse;
         delete_groups(v1::DeleteGroupsRequest) -> v1::DeleteGroupsResponse;
         delete_offsets(v1::DeleteOffsetsRequest) -> v1::DeleteOffsetsResponse;
-        reset_offsets(v1::ResetOffsetsRequest) -> v1::ResetOffsetsResponse, ignored::reset_offsets;
+        reset_offsets(v1::ResetOffsetsRequest) -> v1::ResetOffsetsResponse, ignored::reset_offsets, times::reset_offsets;
+        configure_group(v1::ConfigureGroupRequest) -> v1::ConfigureGroupResponse;
     }
 
     async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::JoinResponse>, Status> {

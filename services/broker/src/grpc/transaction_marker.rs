@@ -18,12 +18,4 @@ impl TransactionMarkerService for TransactionMarker {
         let deadline = deadline(request.extensions());
         Ok(Response::new(self.0.serve_write_markers(request.into_inner(), deadline).await?))
     }
-
-    async fn count_records(
-        &self,
-        request: Request<internal::CountRecordsRequest>,
-    ) -> Result<Response<internal::CountRecordsResponse>, Status> {
-        let deadline = deadline(request.extensions());
-        Ok(Response::new(self.0.serve_count_records(request.get_ref(), deadline).await?))
-    }
 }

@@ -19,6 +19,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use thalweg_proto::v1;
 use thalweg_proto::v1::partition_data::Data;
+use thalweg_runtime::byte_budget::Charge;
 use tonic::body::Body;
 use tonic::{Code, Status};
 use tonic_prost::prost::Message;
@@ -114,6 +115,10 @@ impl RemainingBatches {
         self.next.is_none()
     }
 
+    fn bytes(&self) -> usize {
+        self.next.iter().chain(self.others.as_slice()).map(Bytes::len).sum()
+    }
+
     fn pop(&mut self) -> Option<Bytes> {
         let piece = self.next.take()?;
         self.next = self.others.next();
@@ -132,10 +137,28 @@ where
     M: Stream<Item = Result<W, Status>> + Send + 'static,
     W: ZeroCopyMessage + 'static,
 {
+    response(messages, None)
+}
+
+/// Like [`respond`]. `charge` counts the batches that wait behind a frame: the server counts only the frames.
+pub fn respond_counted<M, W>(messages: M, charge: Charge) -> Response<Body>
+where
+    M: Stream<Item = Result<W, Status>> + Send + 'static,
+    W: ZeroCopyMessage + 'static,
+{
+    response(messages, Some(charge))
+}
+
+fn response<M, W>(messages: M, charge: Option<Charge>) -> Response<Body>
+where
+    M: Stream<Item = Result<W, Status>> + Send + 'static,
+    W: ZeroCopyMessage + 'static,
+{
     let body = ZeroCopyBody {
         messages: Box::pin(messages),
         gathered: BytesMut::new(),
         remaining: RemainingBatches::default(),
+        charge,
         end: None,
     };
     let mut response = Response::new(Body::new(body));
@@ -150,6 +173,8 @@ struct ZeroCopyBody<M> {
     gathered: BytesMut,
     // The batches to send after `gathered`.
     remaining: RemainingBatches,
+    // The bytes of `remaining`.
+    charge: Option<Charge>,
     // The trailers, once there are no more messages. `Some(None)` after they were sent.
     end: Option<Option<HeaderMap>>,
 }
@@ -167,31 +192,50 @@ where
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let body = self.get_mut();
-        let frame = |bytes| Poll::Ready(Some(Ok(Frame::data(bytes))));
+        let Some(frame) = ready!(body.poll_next_frame(context)) else { return Poll::Ready(None) };
+        if let Some(charge) = &mut body.charge {
+            charge.resize(body.remaining.bytes());
+        }
+        Poll::Ready(Some(Ok(frame)))
+    }
+}
+
+impl<M, W> ZeroCopyBody<M>
+where
+    M: Stream<Item = Result<W, Status>>,
+    W: ZeroCopyMessage,
+{
+    fn poll_next_frame(&mut self, context: &mut Context<'_>) -> Poll<Option<Frame<Bytes>>> {
+        let frame = |bytes| Poll::Ready(Some(Frame::data(bytes)));
         loop {
-            body.remaining.gather(&mut body.gathered);
-            if body.gathered.len() >= MAX_GATHERED
-                || (!body.remaining.is_empty() && !body.gathered.is_empty())
+            self.remaining.gather(&mut self.gathered);
+            if self.gathered.len() >= MAX_GATHERED
+                || (!self.remaining.is_empty() && !self.gathered.is_empty())
             {
-                return frame(body.gathered.split().freeze());
+                return frame(self.gathered.split().freeze());
             }
-            if let Some(piece) = body.remaining.pop() {
+            if let Some(piece) = self.remaining.pop() {
                 return frame(piece);
             }
-            if let Some(end) = &mut body.end {
-                if !body.gathered.is_empty() {
-                    return frame(body.gathered.split().freeze());
+            if let Some(end) = &mut self.end {
+                if !self.gathered.is_empty() {
+                    return frame(self.gathered.split().freeze());
                 }
-                return Poll::Ready(end.take().map(|trailers| Ok(Frame::trailers(trailers))));
+                return Poll::Ready(end.take().map(Frame::trailers));
             }
-            let message = match body.messages.as_mut().poll_next(context) {
-                Poll::Pending if !body.gathered.is_empty() => return frame(body.gathered.split().freeze()),
-                polled => ready!(polled),
+            let message = match self.messages.as_mut().poll_next(context) {
+                Poll::Pending if !self.gathered.is_empty() => return frame(self.gathered.split().freeze()),
+                Poll::Pending => {
+                    // The empty buffer still owns the memory of the last message.
+                    self.gathered = BytesMut::new();
+                    return Poll::Pending;
+                }
+                Poll::Ready(message) => message,
             };
             match message {
-                Some(Ok(message)) => body.remaining = encode(message, &mut body.gathered),
-                Some(Err(status)) => body.end = Some(Some(trailers(&status))),
-                None => body.end = Some(Some(trailers(&Status::new(Code::Ok, "")))),
+                Some(Ok(message)) => self.remaining = encode(message, &mut self.gathered),
+                Some(Err(status)) => self.end = Some(Some(trailers(&status))),
+                None => self.end = Some(Some(trailers(&Status::new(Code::Ok, "")))),
             }
         }
     }

@@ -3,7 +3,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use thalweg_client::controllers::{ClockDifference, ClusterClock};
+use thalweg_controller_client::{ClockDifference, ClusterClock};
 use thalweg_partition::problems::{ProblemKind, Problems};
 use thalweg_runtime::Shutdown;
 
@@ -52,7 +52,7 @@ fn approximate(millis: i64) -> String {
 mod tests {
     use super::*;
     use std::time::Duration;
-    use thalweg_core::{Clock, Timestamp};
+    use thalweg_types::{Clock, Timestamp};
     use tokio::time::Instant;
 
     struct Noon;

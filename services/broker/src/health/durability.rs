@@ -3,9 +3,9 @@
 use arc_swap::ArcSwap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_core::metadata::{MetadataImage, TopicImage};
-use thalweg_core::{MetadataVersion, TopicName};
+use thalweg_metadata::{MetadataImage, TopicImage};
 use thalweg_proto::v1;
+use thalweg_types::{MetadataVersion, TopicName};
 
 const MIN_INSYNC_KEY: &str = "min.insync.replicas";
 /// A cluster with this many brokers is expected to survive the loss of one.
@@ -17,15 +17,22 @@ const MAX_NAMED_TOPICS: usize = 10;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Risk {
     SingleReplica,
+    TwoReplicas,
     MinInsyncAboveReplicas,
 }
 
 impl Risk {
-    fn remedy(self, topic: &str) -> String {
-        let add_replicas = format!("add replicas: thalweg topic reassign {topic} --replicas ID,ID,ID");
+    /// The remedy for all the topics that have this risk.
+    fn remedy(self) -> String {
         match self {
-            Risk::SingleReplica => add_replicas,
-            Risk::MinInsyncAboveReplicas => format!("lower the setting, or {add_replicas}"),
+            Risk::SingleReplica | Risk::TwoReplicas => {
+                format!(
+                    "add replicas to all topics: thalweg topic reassign --min-replicas {REDUNDANT_BROKERS}"
+                )
+            }
+            Risk::MinInsyncAboveReplicas => {
+                "lower the setting, or add replicas: thalweg topic reassign TOPIC --min-replicas N".to_owned()
+            }
         }
     }
 
@@ -39,6 +46,9 @@ impl Risk {
             Risk::SingleReplica => {
                 (v1::DurabilityRisk::SingleReplica, "a single replica, so one lost disk loses records")
             }
+            Risk::TwoReplicas => {
+                (v1::DurabilityRisk::TwoReplicas, "two replicas, so a broker's failure leaves a single copy")
+            }
             Risk::MinInsyncAboveReplicas => (
                 v1::DurabilityRisk::MinInsyncAboveReplicas,
                 "fewer replicas than min.insync.replicas, so writes are acknowledged with fewer copies",
@@ -49,7 +59,7 @@ impl Risk {
             topic_count: u32::try_from(topics.len()).unwrap_or(u32::MAX),
             topics: topics.iter().take(MAX_NAMED_TOPICS).map(ToString::to_string).collect(),
             message: format!("{subject} {problem}"),
-            remedy: self.remedy("TOPIC"),
+            remedy: self.remedy(),
         }
     }
 }
@@ -94,30 +104,35 @@ impl Durability {
     }
 
     fn risks(self) -> impl Iterator<Item = Risk> {
-        [Risk::SingleReplica, Risk::MinInsyncAboveReplicas].into_iter().filter(move |risk| match risk {
-            Risk::SingleReplica => self.replicas == 1 && self.brokers >= REDUNDANT_BROKERS,
-            Risk::MinInsyncAboveReplicas => (1..self.min_insync).contains(&self.replicas),
-        })
+        [Risk::SingleReplica, Risk::TwoReplicas, Risk::MinInsyncAboveReplicas].into_iter().filter(
+            move |risk| match risk {
+                Risk::SingleReplica => self.replicas == 1 && self.brokers >= REDUNDANT_BROKERS,
+                Risk::TwoReplicas => self.replicas == 2 && self.brokers >= REDUNDANT_BROKERS,
+                Risk::MinInsyncAboveReplicas => (1..self.min_insync).contains(&self.replicas),
+            },
+        )
     }
 
     /// One sentence for each risk of the topic, with its remedy.
     pub fn warnings(self, topic: &str) -> Vec<String> {
         let Durability { brokers, replicas, min_insync } = self;
-        let sentence = |risk: Risk| {
-            let problem = match risk {
-                Risk::SingleReplica => {
-                    format!(
-                        "a single replica in a cluster of {brokers} brokers, so one lost disk loses records"
-                    )
-                }
-                Risk::MinInsyncAboveReplicas => format!(
-                    "min.insync.replicas={min_insync} but a replication factor of {replicas}, so writes are \
-                     acknowledged with fewer than {min_insync} copies"
-                ),
-            };
-            format!("topic {topic} has {problem}; {}", risk.remedy(topic))
+        let add_replicas =
+            |count: usize| format!("add replicas: thalweg topic reassign {topic} --min-replicas {count}");
+        let sentence = |risk: Risk| match risk {
+            Risk::SingleReplica => Some(format!(
+                "topic {topic} has a single replica in a cluster of {brokers} brokers, so one lost disk loses \
+                 records; {}",
+                add_replicas(REDUNDANT_BROKERS)
+            )),
+            // Two replicas are a common choice, so only the cluster's health names them.
+            Risk::TwoReplicas => None,
+            Risk::MinInsyncAboveReplicas => Some(format!(
+                "topic {topic} has min.insync.replicas={min_insync} but a replication factor of {replicas}, so \
+                 writes are acknowledged with fewer than {min_insync} copies; lower the setting, or {}",
+                add_replicas(min_insync)
+            )),
         };
-        self.risks().map(sentence).collect()
+        self.risks().filter_map(sentence).collect()
     }
 }
 
@@ -189,14 +204,16 @@ impl TopicsAtRisk {
 
 #[cfg(test)]
 mod tests {
-    use super::Risk::{MinInsyncAboveReplicas, SingleReplica};
+    use super::Risk::{MinInsyncAboveReplicas, SingleReplica, TwoReplicas};
     use super::*;
 
     #[test]
     fn risks_follow_from_brokers_replicas_and_the_setting() {
         for (brokers, replicas, min_insync, risks) in [
             (2, 1, 1, vec![]),
-            (3, 2, 2, vec![]),
+            (2, 2, 2, vec![]),
+            (3, 2, 2, vec![TwoReplicas]),
+            (3, 3, 2, vec![]),
             (3, 1, 1, vec![SingleReplica]),
             (1, 1, 2, vec![MinInsyncAboveReplicas]),
             (3, 3, 4, vec![MinInsyncAboveReplicas]),

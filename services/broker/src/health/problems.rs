@@ -1,8 +1,8 @@
 //! Converts this broker's problems to the API's messages.
 
-use thalweg_core::BrokerId;
 use thalweg_partition::problems::{Problem, ProblemKind, Problems};
 use thalweg_proto::v1;
+use thalweg_types::BrokerId;
 
 /// The most problems that one answer lists.
 const MAX_LISTED: usize = 1_000;
@@ -51,7 +51,8 @@ mod tests {
         let known: Vec<_> = ProblemKind::ALL.into_iter().map(kind).collect();
         for number in 1..100 {
             let Ok(kind) = v1::ProblemKind::try_from(number) else { continue };
-            assert!(known.contains(&kind), "{kind:?}");
+            // The leading controller decides which brokers are slow.
+            assert!(known.contains(&kind) || kind == v1::ProblemKind::SlowBroker, "{kind:?}");
         }
     }
 

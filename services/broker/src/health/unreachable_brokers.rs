@@ -5,8 +5,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::local::LocalBroker;
-use thalweg_core::BrokerId;
 use thalweg_partition::problems::ProblemKind;
+use thalweg_types::BrokerId;
 use tokio::time::Instant;
 
 /// The time between two checks.

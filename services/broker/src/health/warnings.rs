@@ -1,5 +1,5 @@
-//! The security warnings of `cluster health`: unsafe settings, certificates that end soon, and identity providers
-//! that do not answer.
+//! The security warnings of `cluster health`: unsafe settings, certificates that end soon, identity providers
+//! that do not answer, and deny rules without effect.
 
 use crate::config::BrokerConfig;
 use arc_swap::ArcSwap;
@@ -47,6 +47,16 @@ impl SecurityWarnings {
     /// The warnings about the certificates of controllers and coordinators.
     pub fn of_other_servers(&self) -> Vec<String> {
         self.other_certificates.load().iter().filter_map(|other| other.warning(SystemTime::now())).collect()
+    }
+
+    /// The warning about stored deny rules that protect nothing. It names the first one.
+    pub fn of_rules(&self) -> Option<String> {
+        let image = self.engine.metadata.snapshot();
+        let denials = image.access().rules().iter().filter(|rule| rule.deny);
+        let mut ineffective = denials.filter_map(|rule| Some((rule.why_ineffective()?, rule)));
+        let (why, first) = ineffective.next()?;
+        let count = 1 + ineffective.count();
+        Some(format!("deny rules without effect: {count}. Replace `{first}`: {why}"))
     }
 
     /// Connects to each controller and coordinator from time to time, to see its present certificate.

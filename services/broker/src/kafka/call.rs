@@ -10,18 +10,18 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::Fetcher;
 use thalweg_cluster_logs::api::MAX_TIMEOUT_MS;
-use thalweg_core::access::{Operation, Principal, Resource, SaltedPassword, ScramMechanism};
-use thalweg_core::queue::Holder;
-use thalweg_core::stored_read::{StoredAnswer, StoredFetch};
-use thalweg_core::topic_changes::SetAsideTopics;
-use thalweg_core::transaction::{BatchToWrite, TransactionalWrite};
-use thalweg_core::{LeaderEpoch, Offset, TopicId};
 use thalweg_kafka::{Appended, Kind, LogDirectory, Outcome};
 use thalweg_partition::append::{Acks, Write};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::item_errors::{self, Item};
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::access::{Operation, Principal, Resource, SaltedPassword, ScramMechanism};
+use thalweg_types::queue::Holder;
+use thalweg_types::stored_read::{StoredAnswer, StoredFetch};
+use thalweg_types::topic_changes::SetAsideTopics;
+use thalweg_types::transaction::{BatchToWrite, TransactionalWrite};
+use thalweg_types::{LeaderEpoch, Offset, TopicId};
 use tokio::time::Instant;
 
 /// How long a share consumer pauses while it is over its quota. Its next acknowledgements wait that long.
@@ -249,10 +249,6 @@ impl thalweg_kafka::Operations for Call {
         )
     }
 
-    fn feature_level(&self) -> u16 {
-        self.operations.feature_level()
-    }
-
     fn invalid_records(&self, topic: &str, batch: &[u8]) -> Vec<(i32, ApiError)> {
         self.operations.invalid_records(&self.caller, topic, batch)
     }
@@ -265,7 +261,7 @@ impl thalweg_kafka::Operations for Call {
         self.operations.topic_name(id)
     }
 
-    fn topic_names(&self) -> Vec<thalweg_core::TopicName> {
+    fn topic_names(&self) -> Vec<thalweg_types::TopicName> {
         self.operations.topic_names()
     }
 
@@ -345,7 +341,7 @@ impl thalweg_kafka::Operations for Call {
         Box::pin(self.operations.topic_defaults(&self.caller))
     }
 
-    fn reader(&self) -> Option<thalweg_core::access::Reader> {
+    fn reader(&self) -> Option<thalweg_types::access::Reader> {
         self.caller.access.reader()
     }
 

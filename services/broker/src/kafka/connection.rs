@@ -8,7 +8,7 @@ use super::call::Call;
 use super::frames::{Frames, SMALL_BYTES};
 use super::login::Login;
 use super::socket::{self, Outgoing};
-use crate::access::{Caller, ClientAccess, Protocol};
+use crate::access::{CallOrigin, Caller, ClientAccess, Protocol};
 use crate::kafka::metrics::KafkaMetrics;
 use crate::operations::measure::{Measurement, worst};
 use bytes::Bytes;
@@ -19,11 +19,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use thalweg_cluster_logs::Fetcher;
-use thalweg_core::ErrorCode;
 use thalweg_kafka::{Answering, Greeted, Head, Kind, ProtocolError, Response, Session};
 use thalweg_proto::ApiError;
 use thalweg_runtime::byte_budget::{ByteBudget, Charge};
 use thalweg_runtime::server::Accepted;
+use thalweg_types::ErrorCode;
 use tokio::io::AsyncRead;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
@@ -77,7 +77,8 @@ pub async fn serve(port: Arc<KafkaPort>, Accepted { io, remote, peer, handshake 
     let _open = port.metrics.connection();
     let login = Login::new(&port, remote.map(|remote| remote.ip()), peer, handshake);
     let login_ended = login.ended();
-    let (from, to) = socket::split(io, port.server.stall_timeout);
+    let budget = Arc::clone(port.operations.answer_budget(CallOrigin::Client));
+    let (from, to) = socket::split(io, port.server.stall_timeout, budget);
     let fetcher = Arc::new(Fetcher::default());
     let (begun, to_answer) = mpsc::channel(MAX_BEGUN);
     let answering = answer_all(to, to_answer, &port.metrics);
@@ -175,10 +176,8 @@ async fn begin_all(
         let (answer, refusal) = match &call {
             Some(call) => (session.begin(frame, Arc::<Call>::clone(call)).await.inspect_err(refused)?, None),
             None => {
-                let Greeted { response, refusal } = session
-                    .greet(frame, &mut login, port.operations.has_shared_epochs())
-                    .await
-                    .inspect_err(refused)?;
+                let Greeted { response, refusal } =
+                    session.greet(frame, &mut login).await.inspect_err(refused)?;
                 (std::future::ready(Ok(response)).boxed(), refusal.inspect(refused))
             }
         };

@@ -16,7 +16,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 const TURN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many bytes are read before the length of a request is known. So many never wait for room.
 pub const SMALL_BYTES: usize = 16 << 10;
-/// The most memory that is reserved for a request at first. More follows with the bytes that arrive.
+/// The most memory that is reserved for a large request at first. More follows with the bytes that arrive.
 const FIRST_RESERVED_BYTES: usize = 4 << 20;
 /// A buffer grows by this factor.
 const GROWTH: usize = 16;
@@ -24,6 +24,10 @@ const GROWTH: usize = 16;
 /// The capacity of the buffer for a request of `len` bytes of which `received` have arrived. Growing copies
 /// the buffer, so the last step is the largest.
 fn capacity_for(len: usize, received: usize) -> usize {
+    // A length alone gets no large buffer: the allocator makes a part of each one resident.
+    if received < SMALL_BYTES {
+        return len.min(SMALL_BYTES);
+    }
     let mut capacity = len;
     while capacity > FIRST_RESERVED_BYTES.max(GROWTH * received) {
         capacity = capacity.div_ceil(GROWTH);

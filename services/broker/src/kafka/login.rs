@@ -5,12 +5,12 @@ use super::connection::End;
 use crate::access::{Access, ClientAccess, Shown};
 use bytes::Bytes;
 use std::net::IpAddr;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Principal, ScramMechanism};
 use thalweg_kafka::{Authenticator, LoggedIn, Proof, ProtocolError};
 use thalweg_proto::ApiError;
 use thalweg_runtime::server::{OpenHandshake, RequestConnection};
 use thalweg_runtime::tls::{PeerName, RefusedCertificate};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Principal, ScramMechanism};
 use tokio::sync::watch;
 
 /// What the audit log names as the method of a login.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use thalweg_kafka::APIS;
-use thalweg_runtime::observe::{Family, Histogram, Samples, Source};
+use thalweg_runtime::observe::{Family, Histogram, MetricSource, Samples};
 use thalweg_runtime::server::Refusals;
 
 pub(crate) static CONNECTIONS: Family =
@@ -55,7 +55,7 @@ impl Drop for OpenConnection<'_> {
     }
 }
 
-impl Source for KafkaMetrics {
+impl MetricSource for KafkaMetrics {
     fn collect(&self, samples: &mut Samples<'_>) {
         samples.count(&CONNECTIONS, &[], self.connections.load(Ordering::Relaxed));
         self.refusals.report("kafka", samples);

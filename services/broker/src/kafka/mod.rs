@@ -12,11 +12,11 @@ use crate::config::BrokerConfig;
 use crate::kafka::metrics::KafkaMetrics;
 use crate::operations::Operations;
 use std::sync::Arc;
-use thalweg_core::ClusterId;
 use thalweg_kafka::Settings;
 use thalweg_runtime::byte_budget::ByteBudget;
 use thalweg_runtime::server::{LogLimit, ServerConfig, serve_connections};
 use thalweg_runtime::{Incoming, Shutdown};
+use thalweg_types::ClusterId;
 
 /// What all connections of the port share.
 pub struct KafkaPort {

@@ -4,10 +4,12 @@ use super::connection::End;
 use bytes::{Buf, Bytes};
 use std::collections::VecDeque;
 use std::io::IoSlice;
+use std::sync::Arc;
 use std::time::Duration;
+use thalweg_runtime::byte_budget::ByteBudget;
 use thalweg_runtime::net::BoxedIo;
 use tokio::io::{AsyncRead, AsyncWriteExt, WriteHalf};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// The most pieces of responses in one write to the socket.
 const MAX_PIECES: usize = 128;
@@ -17,12 +19,18 @@ pub struct Outgoing {
     to: WriteHalf<BoxedIo>,
     /// The longest time in which the client may read nothing.
     stall_timeout: Duration,
+    /// The memory of the responses. While it is scarce, the client may read nothing for a shorter time.
+    budget: Arc<ByteBudget>,
 }
 
 /// Splits a connection into its directions.
-pub fn split(io: BoxedIo, stall_timeout: Option<Duration>) -> (impl AsyncRead + Unpin, Outgoing) {
+pub fn split(
+    io: BoxedIo,
+    stall_timeout: Option<Duration>,
+    budget: Arc<ByteBudget>,
+) -> (impl AsyncRead + Unpin, Outgoing) {
     let (from, to) = tokio::io::split(io);
-    (from, Outgoing { to, stall_timeout: stall_timeout.unwrap_or(Duration::MAX) })
+    (from, Outgoing { to, stall_timeout: stall_timeout.unwrap_or(Duration::MAX), budget })
 }
 
 impl Outgoing {
@@ -30,7 +38,12 @@ impl Outgoing {
     pub async fn send(&mut self, pieces: &mut VecDeque<Bytes>) -> Result<(), End> {
         while !pieces.is_empty() {
             let slices = Vec::from_iter(pieces.iter().take(MAX_PIECES).map(|piece| IoSlice::new(piece)));
-            let written = timeout(self.stall_timeout, self.to.write_vectored(&slices)).await;
+            let began = Instant::now();
+            let written = tokio::select! {
+                biased;
+                written = timeout(self.stall_timeout, self.to.write_vectored(&slices)) => written,
+                () = self.budget.reclaim(|| Some(began)) => return Err(End::Silent),
+            };
             let mut sent =
                 written.map_err(|_| End::Silent)?.ok().filter(|sent| *sent > 0).ok_or(End::Closed)?;
             while let Some(len) = pieces.front().map(Bytes::len).filter(|len| *len <= sent) {

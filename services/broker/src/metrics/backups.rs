@@ -1,7 +1,7 @@
 //! The metrics of backups.
 
 use std::sync::atomic::Ordering;
-use thalweg_backups::Backups;
+use thalweg_backup::Backups;
 use thalweg_runtime::observe::{Family, Samples};
 
 pub(super) static AGE: Family = Family::gauge(

@@ -1,6 +1,6 @@
 //! The metrics of mirrors.
 
-use thalweg_mirrors::Mirrors;
+use thalweg_mirror::Mirrors;
 use thalweg_runtime::observe::{Family, Samples};
 
 pub(super) static COPIED: Family = Family::counter(

@@ -16,13 +16,13 @@ use compaction::Compacted;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
-use thalweg_core::{Timestamp, TopicName};
 use thalweg_partition::DirState;
 use thalweg_partition::engine::CrossRackBytes;
 use thalweg_partition::problems::ProblemKind;
 use thalweg_partition::replicas::Partition;
 use thalweg_runtime::byte_budget::ByteBudget;
-use thalweg_runtime::observe::{Family, Samples, Source};
+use thalweg_runtime::observe::{Family, MetricSource, Samples};
+use thalweg_types::{Timestamp, TopicName};
 use transactions::OpenTransactions;
 
 /// How many topics get time series of their own. All further topics are reported together as
@@ -86,7 +86,7 @@ static ISR_EXPANDS: Family =
     Family::counter("thalweg_isr_expands_total", "How often the ISR of a partition led here grew.", &[]);
 static BUDGET: Family = Family::gauge(
     "thalweg_broker_budget_bytes",
-    "Bytes held: of produce requests not acknowledged, of unary fetch answers not sent, of fetch sessions, of reads from disks, of messages that are being received.",
+    "Bytes held: of produce requests not acknowledged, of responses not sent, of fetch sessions, of reads from disks, of messages that are being received.",
     &["budget"],
 );
 static BUDGET_LIMIT: Family = Family::gauge(
@@ -96,7 +96,7 @@ static BUDGET_LIMIT: Family = Family::gauge(
 );
 static THROTTLED: Family = Family::counter(
     "thalweg_broker_throttled_total",
-    "Requests without room in their budget: refused with THROTTLED, or held back until there was some.",
+    "Requests without room in their budget: refused with THROTTLED, or held back until there was some. Reclaimed counts the stalled readers that had to give up their memory.",
     &["budget", "how"],
 );
 static CATCH_UP: Family = Family::counter(
@@ -407,7 +407,7 @@ fn report_topics(parts: &Parts, samples: &mut Samples<'_>) {
     totals.report(samples);
 }
 
-impl Source for BrokerSource {
+impl MetricSource for BrokerSource {
     fn collect(&self, samples: &mut Samples<'_>) {
         let Some(parts) = self.parts.upgrade() else { return };
         report_topics(&parts, samples);
@@ -471,9 +471,10 @@ fn directory(dir: &DirState, samples: &mut Samples<'_>) {
 }
 
 fn budgets(parts: &Parts, samples: &mut Samples<'_>) {
-    let all: [(&str, &ByteBudget); 6] = [
+    let all: [(&str, &ByteBudget); 7] = [
         ("produce", &parts.local.in_flight),
         ("fetch", &parts.local.answers),
+        ("fetch_internal", &parts.local.answers_internal),
         ("fetch_sessions", parts.local.session_memory.budget()),
         ("disk_reads", &parts.local.disk_reads),
         ("receive", &parts.half_received),
@@ -484,5 +485,6 @@ fn budgets(parts: &Parts, samples: &mut Samples<'_>) {
         samples.count(&BUDGET_LIMIT, &[name], budget.limit() as u64);
         samples.count(&THROTTLED, &[name, "refused"], budget.refused());
         samples.count(&THROTTLED, &[name, "held_back"], budget.held_back());
+        samples.count(&THROTTLED, &[name, "reclaimed"], budget.reclaimed());
     }
 }

@@ -1,7 +1,7 @@
 //! The metrics of the schema registry and of validation.
 
-use thalweg_registry::Schemas;
 use thalweg_runtime::observe::{Family, Samples};
+use thalweg_schemas::Schemas;
 
 pub(super) static SCHEMAS: Family = Family::gauge(
     "thalweg_schema_registry_schemas",

@@ -1,10 +1,10 @@
 //! The metrics of the object store.
 
 use std::sync::atomic::Ordering;
-use thalweg_core::Timestamp;
 use thalweg_partition::replicas::Partition;
 use thalweg_partition::tier::BrokerTier;
 use thalweg_runtime::observe::{Family, Samples};
+use thalweg_types::Timestamp;
 
 pub(super) static BYTES: Family = Family::gauge(
     "thalweg_store_size_bytes",

@@ -1,11 +1,11 @@
 //! The metrics of transactions in the partitions that this broker leads.
 
 use std::sync::atomic::Ordering;
-use thalweg_core::Timestamp;
 use thalweg_partition::replicas::Partition;
 use thalweg_runtime::observe::{Family, Samples};
 use thalweg_transactions::MarkerCounts;
 use thalweg_transactions::Transactions;
+use thalweg_types::Timestamp;
 
 pub(super) static MARKERS: Family = Family::counter(
     "thalweg_transaction_markers_total",

@@ -3,19 +3,19 @@
 
 use super::growth::{self, Growth};
 use super::{describe, reassignments};
-use crate::access::{Caller, Protocol, Source};
+use crate::access::{CallOrigin, Caller, Protocol};
 use crate::controller::ControllerLink;
 use crate::health::durability::{self, Durability};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::local::{LocalBroker, time_left};
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::partitioner::PARTITION_COUNT_LEASE;
-use thalweg_partition::errors::unknown_topic;
+use thalweg_metadata::MetadataImage;
+use thalweg_partition::errors::{set_aside_advice, unknown_topic};
 use thalweg_proto::{ApiError, v1};
 use thalweg_tiering::Tiering;
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::partitioner::PARTITION_COUNT_LEASE;
 use tokio::time::Instant;
 
 /// The time after which all producers use a new partition count: their lease, and half a second in which the other
@@ -39,7 +39,52 @@ impl Admin {
         }
     }
 
+    /// Refuses the names of topics that are set aside. Many programs create their topics at each start, and would
+    /// continue with an empty topic in place of the lost one.
     pub async fn create_topics(
+        &self,
+        caller: &Caller,
+        mut request: v1::CreateTopicsRequest,
+    ) -> Result<v1::CreateTopicsResponse, ApiError> {
+        if !self.local.engine.metadata.image().was_recovered() {
+            return self.create_free_topics(caller, request).await;
+        }
+        let set_aside = self.local.set_aside_topics().await;
+        let mut refused = Vec::new();
+        for (index, v1::NewTopic { name, .. }) in request.topics.iter().enumerate() {
+            if set_aside.contains_key(name) && self.local.engine.known_topic(name).is_none() {
+                let error = ApiError::new(ErrorCode::TopicAlreadyExists, set_aside_advice(name));
+                if request.topics.len() == 1 {
+                    return Err(error);
+                }
+                let error = Some(error.to_proto());
+                refused
+                    .push((index, v1::CreateTopicResult { name: name.clone(), error, ..Default::default() }));
+            }
+        }
+        for (index, _) in refused.iter().rev() {
+            request.topics.remove(*index);
+        }
+        let mut answer = match request.topics.as_slice() {
+            [] if !refused.is_empty() => v1::CreateTopicsResponse::default(),
+            // The error of a single topic is that of its call.
+            [v1::NewTopic { name, .. }] if !refused.is_empty() => {
+                let name = name.clone();
+                self.create_free_topics(caller, request).await.unwrap_or_else(|error| {
+                    let result =
+                        v1::CreateTopicResult { name, error: Some(error.to_proto()), ..Default::default() };
+                    v1::CreateTopicsResponse { results: vec![result], ..Default::default() }
+                })
+            }
+            _ => self.create_free_topics(caller, request).await?,
+        };
+        for (index, result) in refused {
+            answer.results.insert(index.min(answer.results.len()), result);
+        }
+        Ok(answer)
+    }
+
+    async fn create_free_topics(
         &self,
         caller: &Caller,
         mut request: v1::CreateTopicsRequest,
@@ -107,9 +152,10 @@ impl Admin {
         if let [name] = names.as_slice()
             && image.topic(name).is_none()
         {
-            return Err(unknown_topic(name));
+            return Err(self.local.engine.unknown_topic(name));
         }
         let mut results = describe::topics(&image, &names)?;
+        describe::explain_missing(&self.local.engine, &mut results);
         for topic in results.iter_mut().filter_map(|result| result.topic.as_mut()) {
             add_warnings(&image, topic);
         }
@@ -240,8 +286,8 @@ impl Admin {
     ) -> Result<v1::ListReassignmentsResponse, ApiError> {
         let until = self.local.until(caller.deadline);
         let answer = match caller.source {
-            Source::Client => reassignments::list(Arc::clone(&self.local), &request, until).await?,
-            Source::Server { .. } => reassignments::list_led_here(&self.local, &request)?,
+            CallOrigin::Client => reassignments::list(Arc::clone(&self.local), &request, until).await?,
+            CallOrigin::Server { .. } => reassignments::list_led_here(&self.local, &request)?,
         };
         Ok(answer)
     }
@@ -253,6 +299,26 @@ impl Admin {
     ) -> Result<v1::DrainBrokerResponse, ApiError> {
         let until = self.local.until(caller.deadline);
         let answer = self.controller.drain_broker(request, time_left(until)).await?;
+        self.local.wait_applied(answer.metadata_version, until).await?;
+        Ok(answer)
+    }
+
+    pub async fn describe_balancer(
+        &self,
+        caller: &Caller,
+        request: v1::DescribeBalancerRequest,
+    ) -> Result<v1::DescribeBalancerResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        self.controller.describe_balancer(request, time_left(until)).await
+    }
+
+    pub async fn alter_balancer(
+        &self,
+        caller: &Caller,
+        request: v1::AlterBalancerRequest,
+    ) -> Result<v1::AlterBalancerResponse, ApiError> {
+        let until = self.local.until(caller.deadline);
+        let answer = self.controller.alter_balancer(request, time_left(until)).await?;
         self.local.wait_applied(answer.metadata_version, until).await?;
         Ok(answer)
     }

@@ -4,23 +4,23 @@ use super::describe;
 use crate::access::{Access, Caller, filter_metadata};
 use crate::controller::ControllerLink;
 use crate::health::durability::TopicsAtRisk;
-use crate::health::problems;
 use crate::health::warnings::SecurityWarnings;
+use crate::health::{balancer, problems};
 use futures_util::{StreamExt, future, stream};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::local::{LocalBroker, time_left};
 use thalweg_cluster_logs::stream::{MessageStream, Stopping};
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::{BrokerId, MetadataVersion};
+use thalweg_metadata::MetadataImage;
 use thalweg_partition::errors;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::replication_service_client::ReplicationServiceClient;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::blocking;
 use thalweg_runtime::process::{process_id, process_stats};
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::{BrokerId, MetadataVersion};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Status;
@@ -28,6 +28,9 @@ use tonic::Status;
 /// How long DescribeCluster waits for servers that may be down. This is short because every client describes the
 /// cluster when it connects, and tries another broker if it gets no answer within one or two seconds.
 const SHORT_WAIT: Duration = Duration::from_millis(500);
+/// How long it waits for controllers that answered the latest heartbeat. They may have died since, and a client gives up
+/// connecting after five seconds.
+const CONTROLLER_WAIT: Duration = Duration::from_secs(3);
 /// How many brokers are asked at the same time.
 const MAX_CONCURRENT_CALLS: usize = 32;
 
@@ -37,7 +40,7 @@ pub struct Cluster {
     pub(super) controller: Arc<ControllerLink>,
     pub(super) warnings: Arc<SecurityWarnings>,
     pub(super) topics_at_risk: TopicsAtRisk,
-    pub(super) backups: Arc<thalweg_backups::Backups>,
+    pub(super) backups: Arc<thalweg_backup::Backups>,
 }
 
 impl Cluster {
@@ -54,9 +57,14 @@ impl Cluster {
         answer.backup = Some(self.backups.status());
         // Both calls can wait for processes that no longer run, so they run concurrently.
         let problems = problems(local, &self.warnings, Instant::now() + within.min(SHORT_WAIT));
-        let within = if self.controller.is_confirmed() { within } else { within.min(SHORT_WAIT) };
+        let within = within.min(if self.controller.is_confirmed() { CONTROLLER_WAIT } else { SHORT_WAIT });
         let (quorum, problems) = tokio::join!(self.controller.describe_quorum(within), problems);
         (answer.problems, answer.security_warnings) = problems;
+        answer.problems.extend(crate::stalls::slow_broker_problems(&local.engine.metadata.image()));
+        answer.problems.sort_by_key(|problem| problem.broker_id);
+        if caller.access.may(Operation::Describe, Resource::CLUSTER) {
+            answer.security_warnings.extend(self.warnings.of_rules());
+        }
         match quorum {
             Ok(quorum) => {
                 answer.controllers = describe::controllers(&local.engine.metadata.image(), &quorum);
@@ -64,6 +72,7 @@ impl Cluster {
                 answer.controller_term = quorum.term;
                 let needed = quorum.offsets_topic_replication_factor;
                 answer.groups_wait = describe::groups_wait(&local.engine.metadata.image(), needed);
+                balancer::add_obstacles(&mut answer, quorum.balancer_obstacles);
             }
             // Brokers work without controllers, so this call does too.
             Err(error) => tracing::warn!(%error, "the controllers could not be reached"),
@@ -172,7 +181,9 @@ fn metadata(
     topics: &[String],
 ) -> Result<v1::MetadataResponse, ApiError> {
     let maybe_outdated = !local.controller.is_confirmed();
-    Ok(v1::MetadataResponse { maybe_outdated, ..describe::metadata(image, topics)? })
+    let mut answer = v1::MetadataResponse { maybe_outdated, ..describe::metadata(image, topics)? };
+    describe::explain_missing(&local.engine, &mut answer.topics);
+    Ok(answer)
 }
 
 /// The problems and the security warnings of this broker and of the others that answer until `until`.
@@ -188,8 +199,6 @@ async fn problems(
         image.brokers().filter(|broker| is_asked(broker.id) && !broker.fenced).map(|broker| broker.id);
     let ask = |id| {
         let call = |channel, request| async move {
-            // Brokers of an older version do not serve this call. Their problems are then missing from the
-            // answer.
             ReplicationServiceClient::new(channel).describe_problems(request).await
         };
         let asked = local.peers.call(id, until, internal::DescribeProblemsRequest {}, call);

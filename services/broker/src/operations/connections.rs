@@ -5,11 +5,10 @@ use crate::access::{Access, Caller, Shown, scram, wrong_password};
 use bytes::Bytes;
 use std::net::IpAddr;
 use std::sync::Arc;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{
-    BEING_RESTORED, Principal, SaltedPassword, ScramChange, ScramKeys, ScramMechanism, User,
-};
+use thalweg_metadata::access::BEING_RESTORED;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Principal, SaltedPassword, ScramChange, ScramKeys, ScramMechanism, User};
 
 /// What the audit log names as the method of a login.
 const PATH: &str = "login";
@@ -91,7 +90,7 @@ impl Operations {
     }
 
     fn scram_keys(&self, name: &str, known: Option<&User>, mechanism: ScramMechanism) -> ScramKeys {
-        // All brokers have this secret, from the feature level at which producer ids have owners.
+        // All brokers have this secret.
         let secret = self.access_control().owners_key().unwrap_or_default();
         let false_keys = scram::false_keys(mechanism, &secret, name);
         known.and_then(|user| user.keys(mechanism)).cloned().unwrap_or(false_keys)

@@ -19,6 +19,11 @@ impl Admin {
             lost_partitions: deleted.lost_partitions(&image).iter().map(|index| index.get()).collect(),
             deleted_at_ms: deleted.grace.start.as_millis(),
             purge_at_ms: deleted.grace.end.as_millis(),
+            needed_broker_ids: image
+                .brokers()
+                .filter(|broker| broker.draining && deleted.copies_needed_on(&image, broker.id) > 0)
+                .map(|broker| broker.id.get())
+                .collect(),
         });
         Ok(v1::ListDeletedTopicsResponse { topics: topics.collect() })
     }

@@ -1,16 +1,16 @@
 //! Counts the records in the answers to clients.
 
 use super::Operations;
-use crate::access::{Caller, Source};
+use crate::access::{CallOrigin, Caller};
 use std::any::Any;
 use std::slice;
 use std::sync::Arc;
 use thalweg_cluster_logs::LocalBroker;
 use thalweg_cluster_logs::local::deliveries::Volume;
-use thalweg_core::stored_read::{StoredAnswer, TopicKey};
 use thalweg_proto::internal::v1::LockedRecords;
 use thalweg_proto::v1::partition_data::Data;
 use thalweg_proto::{ApiError, item_errors, v1};
+use thalweg_types::stored_read::{StoredAnswer, TopicKey};
 
 impl Operations {
     /// Counts the records that a front end has sent from [`Operations::uncounted_tail`].
@@ -25,7 +25,7 @@ pub(super) struct DeliveryCounter(Option<Arc<LocalBroker>>);
 
 impl DeliveryCounter {
     pub(super) fn new(local: &Arc<LocalBroker>, caller: &Caller) -> DeliveryCounter {
-        DeliveryCounter((caller.source == Source::Client).then(|| Arc::clone(local)))
+        DeliveryCounter((caller.source == CallOrigin::Client).then(|| Arc::clone(local)))
     }
 
     /// The counter for a response that may have failed items. Nothing counts if the caller gets an error instead.

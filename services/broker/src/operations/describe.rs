@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
-use thalweg_core::config::{Overrides, described_keys};
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::balance::stuck_drains;
-use thalweg_core::metadata::{BrokerRegistration, CoordinatorRegistration, MetadataImage, TopicImage};
-use thalweg_core::{BrokerId, CoordinatorId, TopicName};
+pub use thalweg_controller_client::convert::topic;
+use thalweg_metadata::{BrokerRegistration, CoordinatorRegistration, MetadataImage, TopicImage};
+use thalweg_partition::Engine;
 use thalweg_partition::errors::unknown_topic;
-pub use thalweg_proto::convert::topic;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::config::{Overrides, described_keys};
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::{BrokerId, CoordinatorId, TopicName};
 
 /// The most names in one request.
 pub const MAX_NAMES: usize = 10_000;
@@ -32,6 +32,8 @@ pub fn broker(broker: &BrokerRegistration) -> v1::Broker {
         drain_nowhere_to_go: 0,
         drain_offline: 0,
         drain_waiting: 0,
+        drain_no_room: 0,
+        drain_deleted: 0,
         kafka_endpoints: broker.kafka_endpoints.iter().map(ToString::to_string).collect(),
     }
 }
@@ -78,6 +80,13 @@ pub fn topics(image: &MetadataImage, names: &[String]) -> Result<Vec<v1::Describ
             },
         })
         .collect())
+}
+
+/// Lets the errors of missing topics say whether their data is set aside.
+pub fn explain_missing(engine: &Engine, results: &mut [v1::DescribeTopicResult]) {
+    for result in results.iter_mut().filter(|result| result.topic.is_none()) {
+        result.error = Some(engine.unknown_topic(&result.name).to_proto());
+    }
 }
 
 fn described(found: &TopicImage) -> v1::DescribeTopicResult {
@@ -165,7 +174,7 @@ pub fn configs(image: &MetadataImage, name: &str) -> Result<v1::DescribeConfigsR
     Ok(v1::DescribeConfigsResponse { configs: configs.collect() })
 }
 
-/// Describes the cluster in numbers. The caller adds the controllers.
+/// Describes the cluster in numbers. The caller adds what only the controllers know.
 pub fn cluster(image: &MetadataImage) -> v1::DescribeClusterResponse {
     let mut brokers: BTreeMap<BrokerId, v1::Broker> =
         image.brokers().map(|found| (found.id, broker(found))).collect();
@@ -173,15 +182,10 @@ pub fn cluster(image: &MetadataImage) -> v1::DescribeClusterResponse {
     for (id, broker) in &mut brokers {
         broker.replica_count = total(counts.of(*id).replicas);
         broker.leader_count = total(counts.of(*id).leaderships);
-    }
-    // Counted only while a broker is being drained, because it visits every partition.
-    if image.brokers().any(|broker| broker.draining) {
-        for (id, stuck) in stuck_drains(image) {
-            if let Some(broker) = brokers.get_mut(&id) {
-                broker.drain_nowhere_to_go = total(stuck.nowhere_to_go);
-                broker.drain_offline = total(stuck.offline);
-                broker.drain_waiting = total(stuck.waiting);
-            }
+        if broker.draining {
+            // The broker cannot be removed while it has the last copy of a deleted topic.
+            broker.drain_deleted = total(image.needed_deleted_copies(*id));
+            broker.replica_count += broker.drain_deleted;
         }
     }
     v1::DescribeClusterResponse {
@@ -237,13 +241,13 @@ fn total(n: usize) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::group::OFFSETS_TOPIC;
-    use thalweg_core::metadata::command::{
-        BrokerRef, CoordinatorRef, CreateTopic, DrainBroker, InitCluster, PlacementSpec, PutController,
-        RegisterBroker, RegisterCoordinator,
+    use thalweg_metadata::command::{
+        BrokerRef, CoordinatorRef, CreateTopic, InitCluster, PlacementSpec, PutController, RegisterBroker,
+        RegisterCoordinator,
     };
-    use thalweg_core::metadata::{Command, Response, apply};
-    use thalweg_core::{ClusterId, CoordinatorEpoch, MetadataVersion, NodeId, TopicId};
+    use thalweg_metadata::{Command, Response, apply};
+    use thalweg_types::internal_topics::OFFSETS_TOPIC;
+    use thalweg_types::{ClusterId, CoordinatorEpoch, MetadataVersion, NodeId, TopicId};
 
     fn image(topics: u32) -> MetadataImage {
         let (mut image, mut version) = (MetadataImage::new(), 0);
@@ -328,16 +332,6 @@ mod tests {
         };
         apply(&mut image, MetadataVersion(101), &Command::CreateTopic(topic)).unwrap();
         assert_eq!(groups_wait(&image, 3), None);
-    }
-
-    #[test]
-    fn a_drain_that_cannot_finish_is_reported() {
-        let mut image = image(3);
-        let drain = DrainBroker { id: BrokerId(0), cancel: false };
-        apply(&mut image, MetadataVersion(100), &Command::DrainBroker(drain)).unwrap();
-        let found = cluster(&image);
-        assert!(found.brokers[0].draining);
-        assert_eq!((found.brokers[0].drain_nowhere_to_go, found.brokers[0].drain_offline), (3, 0));
     }
 
     #[test]

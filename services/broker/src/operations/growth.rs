@@ -7,11 +7,11 @@ use thalweg_cluster_logs::logs::{
     Deadlines, Isolation, OffsetQuery, OffsetsRequest, PartitionRef, ReadRequest, ReadSource,
 };
 use thalweg_cluster_logs::{ClusterLogs, Logs};
-use thalweg_core::batch::{BatchError, BatchIter, Limits, Records};
-use thalweg_core::metadata::TopicImage;
-use thalweg_core::{ErrorCode, Offset, Timestamp, message_id};
 use thalweg_delays::Delays;
+use thalweg_metadata::TopicImage;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::batch::{BatchError, BatchIter, Limits, Records};
+use thalweg_types::{ErrorCode, Offset, Timestamp, message_id};
 use tokio::time::Instant;
 
 /// The most bytes of a topic that are searched for keys and message ids.
@@ -47,8 +47,8 @@ impl Dependency {
                 format!("the topic may remember the message ids of deleted records: {of_ids}")
             }
             Dependency::DelayedRecords => {
-                "the topic has delayed records, which keep their partitions: their keys \
-                                           and message ids may then select other partitions"
+                "the topic has delayed records, which keep their partitions: their keys and message ids may \
+                 then select other partitions, where a write with replace does not find them"
                     .to_owned()
             }
             Dependency::Unknown => format!(

@@ -3,12 +3,11 @@
 use super::users::Users;
 use crate::access::{AccessControl, EndedChange, Origin, SecretHash, wrong_password};
 use std::net::IpAddr;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{
-    AccessChange, BEING_RESTORED, Login, MAX_LOGIN_MILLIS, Principal, Token, TokenId, token_text,
-};
+use thalweg_metadata::access::BEING_RESTORED;
 use thalweg_proto::access::{login_to_proto, principal};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{AccessChange, Login, MAX_LOGIN_MILLIS, Principal, Token, TokenId, token_text};
 use tokio::time::Instant;
 
 /// How long the token of a login is valid if the request does not say so: an hour.

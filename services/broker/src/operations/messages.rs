@@ -3,7 +3,7 @@
 use super::Operations;
 use super::delivered::DeliveryCounter;
 use super::measure::{Meter, worst_item};
-use crate::access::{Caller, Source};
+use crate::access::{CallOrigin, Caller};
 use futures_util::{StreamExt, TryStreamExt};
 use thalweg_cluster_logs::api::has_no_answer;
 use thalweg_cluster_logs::stream::MessageStream;
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 impl Operations {
     /// The meter of a stream. `None` for the stream of another server.
     fn meter(&self, caller: &Caller, operation: &str) -> Option<Meter> {
-        if caller.source != Source::Client {
+        if caller.source != CallOrigin::Client {
             return None;
         }
         let meter = self.requests.meter(caller.protocol, Some(operation), caller.address);

@@ -1,4 +1,5 @@
-//! [`Operations`]: everything that a caller can ask a broker for, whatever protocol it uses (ADR 40).
+//! [`Operations`]: everything that a caller can ask a broker for, whatever protocol it uses
+//! (design/broker.md).
 //!
 //! A front end decodes a request, calls an operation with a [`Caller`], and encodes the answer. It has no
 //! access to the parts behind the operations, so it cannot skip a check. Each operation checks the caller's
@@ -28,7 +29,8 @@ pub mod usage;
 mod users;
 
 use crate::access::{
-    AccessControl, AnyRequest, Caller, CheckedRequest, ClientAccess, FilteredAnswer, Passwords, Protocol,
+    AccessControl, AnyRequest, CallOrigin, Caller, CheckedRequest, ClientAccess, FilteredAnswer, Passwords,
+    Protocol,
 };
 use crate::controller::ControllerLink;
 use crate::features::Features;
@@ -37,23 +39,22 @@ use bytes::Bytes;
 use measure::Requests;
 use std::net::IpAddr;
 use std::sync::Arc;
-use thalweg_backups::Backups;
-use thalweg_client::trace::Tracing;
+use thalweg_backup::Backups;
 use thalweg_cluster_logs::{ClusterLogs, Converted, LocalBroker};
-use thalweg_core::Timestamp;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::metadata::Endpoint;
 use thalweg_delays::Delays;
 use thalweg_groups::Groups;
-use thalweg_mirrors::Mirrors;
+use thalweg_mirror::Mirrors;
 use thalweg_proto::internal::v1::{ClassicCall, ClassicReply, DescribeQuorumResponse};
 use thalweg_proto::{ApiError, v1};
 use thalweg_queues::Queues;
-use thalweg_registry::Schemas;
-use thalweg_runtime::byte_budget::Charge;
+use thalweg_runtime::byte_budget::{ByteBudget, Charge};
+use thalweg_schemas::Schemas;
 use thalweg_search::Searches;
 use thalweg_tiering::Tiering;
+use thalweg_trace::Tracing;
 use thalweg_transactions::Transactions;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::{Endpoint, Timestamp};
 use tokio::time::Instant;
 
 /// The operations of one broker.
@@ -244,6 +245,14 @@ impl Operations {
     /// Counts an encoded answer against the memory for answers, until the charge is dropped.
     pub fn charge_answer(&self, bytes: usize) -> Charge {
         self.local.answers.charge(bytes)
+    }
+
+    /// The memory for the responses to calls from `origin`.
+    pub fn answer_budget(&self, origin: CallOrigin) -> &Arc<ByteBudget> {
+        match origin {
+            CallOrigin::Client => &self.local.answers,
+            CallOrigin::Server { .. } => &self.local.answers_internal,
+        }
     }
 
     /// The topics of a subscription that the caller may read and that do not exist.

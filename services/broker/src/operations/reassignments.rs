@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::LocalBroker;
-use thalweg_core::metadata::balance::obstacle;
-use thalweg_core::metadata::{MetadataImage, PartitionImage, TopicImage};
-use thalweg_core::{BrokerId, PartitionId};
+use thalweg_metadata::balance::obstacle;
+use thalweg_metadata::{MetadataImage, PartitionImage, TopicImage};
 use thalweg_partition::replicas::{Lookup, Partition};
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::{BrokerId, PartitionId};
 use tokio::time::Instant;
 
 /// The most partitions in one answer.

@@ -5,10 +5,11 @@ use super::admin::Admin;
 use crate::access::{Access, Caller, ClientAccess};
 use std::collections::{BTreeSet, HashMap};
 use thalweg_cluster_logs::local::time_left;
-use thalweg_core::access::{Operation, Resource, SET_ASIDE_ACCESS};
-use thalweg_core::metadata::shards::is_reserved;
-use thalweg_core::{ErrorCode, TopicId};
+use thalweg_metadata::access::SET_ASIDE_ACCESS;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::internal_topics::is_reserved;
+use thalweg_types::{ErrorCode, TopicId};
 
 impl Admin {
     pub async fn list_set_aside(

@@ -1,21 +1,15 @@
-//! The operations of producers that may have several transactions in one epoch (ADR 43).
+//! The operations of producers that may have several transactions in one epoch (design/transactions.md).
 
 use super::{Answer, Operations, checked};
 use crate::access::Caller;
 use thalweg_cluster_logs::transaction::Transaction;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::metadata::features::SECURE_KAFKA_LEVEL;
-use thalweg_core::transaction::TransactionalWrite;
 use thalweg_partition::append::Write;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::transaction::TransactionalWrite;
 
 impl Operations {
-    /// Whether the cluster's feature level allows these operations.
-    pub fn has_shared_epochs(&self) -> bool {
-        self.local.engine.metadata.image().feature_level() >= SECURE_KAFKA_LEVEL
-    }
-
     /// Adds partitions to the transaction of a transactional id, producer id and epoch: all or none. Returns for each
     /// why it cannot be added.
     pub async fn add_to_transaction(

@@ -8,11 +8,6 @@ use std::time::Duration;
 use thalweg_cluster_logs::Fetcher;
 use thalweg_cluster_logs::api::topic_settings;
 use thalweg_cluster_logs::local::acks::{timed_out, wait_for_acks};
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::stored_read::{StoredAnswer, StoredFetch};
-use thalweg_core::topic_changes::SetAsideTopics;
-use thalweg_core::transaction::BatchToWrite;
-use thalweg_core::{LeaderEpoch, Offset, PartitionId, TopicId, TopicName, TopicPartition};
 use thalweg_partition::append::{Acks, Progress, Write, invalid_records};
 use thalweg_partition::engine::check_epoch;
 use thalweg_partition::replicas::Lookup;
@@ -22,6 +17,11 @@ use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::blocking;
 use thalweg_runtime::byte_budget::Charge;
 use thalweg_transactions::producer_state;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::stored_read::{StoredAnswer, StoredFetch};
+use thalweg_types::topic_changes::SetAsideTopics;
+use thalweg_types::transaction::BatchToWrite;
+use thalweg_types::{LeaderEpoch, Offset, PartitionId, TopicId, TopicName, TopicPartition};
 use tokio::time::Instant;
 
 /// The longest wait in [`Operations::wait_until_readable`].
@@ -88,11 +88,6 @@ impl Operations {
     /// The topics that are set aside. Their names must not reach a caller who may not see them.
     pub async fn set_aside_topics(&self) -> Arc<SetAsideTopics> {
         self.local.set_aside_topics().await
-    }
-
-    /// The cluster's feature level.
-    pub fn feature_level(&self) -> u16 {
-        self.local.engine.metadata.image().feature_level()
     }
 
     /// The leader epoch of the record at an offset, if this broker leads the partition and knows it.

@@ -2,7 +2,7 @@
 
 use super::Operations;
 use super::delivered::DeliveryCounter;
-use crate::access::{Caller, CheckedRequest, Source, check_assignments, check_member};
+use crate::access::{CallOrigin, Caller, CheckedRequest, check_assignments, check_member};
 use futures_util::{StreamExt, TryStreamExt};
 use std::sync::Arc;
 use thalweg_cluster_logs::stream::MessageStream;
@@ -29,13 +29,13 @@ impl Operations {
     ) -> MessageStream<v1::FetchStreamResponse> {
         let logs = Arc::clone(&self.logs);
         match caller.source {
-            Source::Client => {
+            CallOrigin::Client => {
                 let messages = check_assignments(caller.access.clone(), inbound, move |allowed| {
-                    logs.fetch_stream(Source::Client, Box::pin(allowed))
+                    logs.fetch_stream(CallOrigin::Client, Box::pin(allowed))
                 });
                 self.measure_reads(&caller, messages.boxed())
             }
-            source @ Source::Server { .. } => logs.fetch_stream(source, inbound),
+            source @ CallOrigin::Server { .. } => logs.fetch_stream(source, inbound),
         }
     }
 

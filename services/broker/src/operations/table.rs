@@ -5,20 +5,20 @@ use super::cluster::Cluster;
 use super::users::Users;
 use super::{Answer, Operations, checked};
 use crate::access::Caller;
-use thalweg_backups::Backups;
+use thalweg_backup::Backups;
 use thalweg_cluster_logs::{CallFuture, ClusterLogs};
 use thalweg_delays::Delays;
 use thalweg_groups::Groups;
-use thalweg_mirrors::Mirrors;
+use thalweg_mirror::Mirrors;
 use thalweg_proto::v1;
 use thalweg_queues::Queues;
-use thalweg_registry::Schemas;
+use thalweg_schemas::Schemas;
 use thalweg_tiering::Tiering;
 use thalweg_transactions::Transactions;
 
 /// Defines a method of [`Operations`] for each line: its name, its request and answer, the part that it works
 /// on, and the function that does the work. The method runs that function only through [`checked`]. Its
-/// future is boxed, so that each front end does not compile it again (ADR 24).
+/// future is boxed, so that each front end does not compile it again.
 macro_rules! operations {
     ($($name:ident($Request:ident) -> $Answer:ident, $part:ident: $work:path;)+) => {
         impl Operations {
@@ -66,6 +66,8 @@ operations! {
     reassign_partitions(ReassignPartitionsRequest) -> ReassignPartitionsResponse, admin: Admin::reassign_partitions;
     list_reassignments(ListReassignmentsRequest) -> ListReassignmentsResponse, admin: Admin::list_reassignments;
     drain_broker(DrainBrokerRequest) -> DrainBrokerResponse, admin: Admin::drain_broker;
+    describe_balancer(DescribeBalancerRequest) -> DescribeBalancerResponse, admin: Admin::describe_balancer;
+    alter_balancer(AlterBalancerRequest) -> AlterBalancerResponse, admin: Admin::alter_balancer;
     unregister_broker(UnregisterBrokerRequest) -> UnregisterBrokerResponse, admin: Admin::unregister_broker;
     unregister_coordinator(UnregisterCoordinatorRequest) -> UnregisterCoordinatorResponse, admin: Admin::unregister_coordinator;
     add_voter(AddVoterRequest) -> AddVoterResponse, admin: Admin::add_voter;
@@ -120,6 +122,7 @@ operations! {
     delete_groups(DeleteGroupsRequest) -> DeleteGroupsResponse, groups: Groups::delete_groups;
     delete_offsets(DeleteOffsetsRequest) -> DeleteOffsetsResponse, groups: Groups::delete_offsets;
     reset_offsets(ResetOffsetsRequest) -> ResetOffsetsResponse, groups: Groups::reset_offsets;
+    configure_group(ConfigureGroupRequest) -> ConfigureGroupResponse, groups: Groups::configure_group;
 
     settle(SettleRequest) -> SettleResponse, queues: Queues::settle;
     configure_queue(ConfigureQueueRequest) -> ConfigureQueueResponse, queues: Queues::configure_queue;

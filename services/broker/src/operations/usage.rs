@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::local::LocalBroker;
 use thalweg_cluster_logs::local::deliveries::Volume;
-use thalweg_core::{BrokerId, Timestamp};
 use thalweg_partition::errors;
 use thalweg_partition::replicas::Partition;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::replication_service_client::ReplicationServiceClient;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::blocking;
+use thalweg_types::{BrokerId, Timestamp};
 use tokio::time::Instant;
 
 /// The most topics in one request.

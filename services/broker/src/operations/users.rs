@@ -6,20 +6,19 @@ use crate::controller::ControllerLink;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_cluster_logs::local::{LocalBroker, time_left};
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{
-    AccessChange, AccessImage, AccessRule, BEING_RESTORED, Decision, DeniedReference, Login, Operation,
-    Overreach, PatternType, Principal, Reader, Resource, ResourceType, RoleMember, ScramChange, Token,
-    TokenId, User, token_text,
-};
-use thalweg_core::metadata::features::ISSUERS_LEVEL;
+use thalweg_metadata::access::{AccessImage, BEING_RESTORED, Overreach};
 use thalweg_partition::errors;
 use thalweg_proto::access::{
     login_to_proto, member_to_proto, operation, principal, quota_to_proto, resource_type, rule_to_proto,
     token_id, token_to_proto, user_to_proto,
 };
 use thalweg_proto::{ApiError, v1};
-use thalweg_registry::Schemas;
+use thalweg_schemas::Schemas;
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{
+    AccessChange, AccessRule, Decision, DeniedReference, Login, Operation, PatternType, Principal, Reader,
+    Resource, ResourceType, RoleMember, ScramChange, Token, TokenId, User, token_text,
+};
 use tokio::time::Instant;
 
 /// The most rules or memberships in one request.
@@ -118,7 +117,6 @@ impl Users {
         let mut changes = changes.to_vec();
         let image = self.local.engine.metadata.snapshot();
         if let Some(mut admin) = caller.access.limited_caller()
-            && image.feature_level() >= ISSUERS_LEVEL
             && !image.authorizer().has_all_rights(&admin)
         {
             admin.roles.retain(|role| image.access().rules().of(role.as_str()).next().is_some());
@@ -329,7 +327,7 @@ impl Users {
         request: v1::AddAccessRulesRequest,
     ) -> Result<v1::AddAccessRulesResponse, ApiError> {
         let rules = rules(request.rules)?;
-        if let Some(mistake) = rules.iter().find_map(AccessRule::name_mistake) {
+        if let Some(mistake) = rules.iter().find_map(AccessRule::why_ineffective) {
             return Err(ApiError::invalid("rules", mistake));
         }
         let changes: Vec<_> = rules.into_iter().map(AccessChange::AddRule).collect();

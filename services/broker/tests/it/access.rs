@@ -12,19 +12,17 @@ use crate::harness::*;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use std::time::Duration;
 use thalweg_broker::{AccessConfig, AccessMode, BrokerConfig, SecretHash};
-use thalweg_core::access::{
-    AccessChange, AccessRule, Operation, PatternType, Principal, ResourceType, Token, TokenId, token_text,
-};
-use thalweg_core::metadata::Command;
-use thalweg_core::metadata::features::finalize;
-use thalweg_core::metadata::image::FEATURE_LEVEL;
-use thalweg_core::{ErrorCode, Timestamp};
+use thalweg_metadata::Command;
 use thalweg_proto::v1;
 use thalweg_proto::v1::access_service_client::AccessServiceClient;
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use thalweg_proto::v1::group_service_client::GroupServiceClient;
 use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
+use thalweg_types::access::{
+    AccessChange, AccessRule, Operation, PatternType, Principal, ResourceType, Token, TokenId, token_text,
+};
+use thalweg_types::{ErrorCode, Timestamp};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
@@ -44,10 +42,7 @@ fn require_access_control(config: &mut BrokerConfig) {
 }
 
 async fn start() -> Cluster {
-    let cluster = Cluster::start_with(require_access_control).await;
-    let level = finalize(&cluster.controller.image(), FEATURE_LEVEL);
-    cluster.controller.propose(level).unwrap();
-    cluster
+    Cluster::start_with(require_access_control).await
 }
 
 /// Creates a token for a user, and returns its text.
@@ -305,7 +300,7 @@ async fn the_id_of_a_hidden_topic_is_like_an_unknown_id() {
     let mut client = groups(&cluster.channel, &member(&cluster).await);
     let hidden = cluster.controller.image().topic("hidden").unwrap().id;
     let mut errors = Vec::new();
-    for id in [hidden, thalweg_core::TopicId([9; 16])] {
+    for id in [hidden, thalweg_types::TopicId([9; 16])] {
         let topics = vec![v1::TopicPartitions {
             topic_id: id.0.to_vec().into(),
             partitions: vec![0],

@@ -2,8 +2,8 @@
 
 use crate::harness::*;
 use std::collections::BTreeMap;
-use thalweg_core::ErrorCode;
 use thalweg_proto::v1;
+use thalweg_types::ErrorCode;
 
 #[tokio::test]
 async fn a_topic_is_created_served_described_grown_and_deleted() {

@@ -5,13 +5,13 @@ use crate::gate::GatedStorage;
 use crate::harness::{TEST_TIMEOUT, api_error, config, run};
 use std::collections::BTreeMap;
 use thalweg_broker::{BrokerConfig, BrokerError, BrokerHandle};
-use thalweg_core::BrokerId;
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
 use thalweg_proto::v1::cluster_service_client::ClusterServiceClient;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::Shutdown;
+use thalweg_types::BrokerId;
 use tonic::transport::{Channel, Endpoint};
 
 pub struct Brokers {

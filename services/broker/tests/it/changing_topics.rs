@@ -4,10 +4,10 @@ use crate::fetch::{Stream, fill, values};
 use crate::group::{GroupSetup, Poller, client, options, setup};
 use crate::harness::*;
 use crate::subscribe::{Member, start};
-use thalweg_core::ErrorCode;
 use thalweg_proto::v1;
 use thalweg_proto::v1::fetch_stream_request::Command;
 use thalweg_proto::v1::subscribe_response::Event;
+use thalweg_types::ErrorCode;
 
 async fn delete(cluster: &Cluster) {
     let names = vec!["t".to_owned()];

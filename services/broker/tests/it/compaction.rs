@@ -2,9 +2,9 @@
 
 use crate::harness::*;
 use std::time::Duration;
-use thalweg_core::ErrorCode;
 use thalweg_proto::v1;
 use thalweg_runtime::observe::{Registry, Value};
+use thalweg_types::ErrorCode;
 
 const COMPACT: (&str, &str) = ("cleanup.policy", "compact");
 

@@ -7,23 +7,24 @@ mod recovery;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use thalweg_core::access::AccessChange;
-use thalweg_core::metadata::command::{
+use thalweg_metadata::command::{
     AllocateProducerIds, AlterPartitions, BrokerRef, CreateTopic, HandOver, HandOverPartitions, InitCluster,
     IsrChange, PartitionState, PlacementSpec, ProducerIdBlock, PutController, RegisterBroker,
 };
-use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
-use thalweg_core::metadata::successors::{BrokerReports, successors};
-use thalweg_core::metadata::{Command, MetadataImage, Refusal, Response, apply, codec, limits};
-use thalweg_core::{
-    BrokerEpoch, BrokerId, ClusterId, ErrorCode, LeaderEpoch, MetadataVersion, NodeId, PartitionEpoch,
-    PartitionId, TopicId, TopicName,
-};
+use thalweg_metadata::successors::{BrokerReports, successors};
+use thalweg_metadata::{Command, MetadataImage, Response, apply, codec};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::controller_service_server::{ControllerService, ControllerServiceServer};
 use thalweg_proto::v1::admin_service_server::AdminServiceServer;
 use thalweg_runtime::{GrpcServer, Shutdown};
+use thalweg_types::access::AccessChange;
+use thalweg_types::feature_level::FEATURE_LEVEL;
+use thalweg_types::internal_topics::TRANSACTIONS_TOPIC;
+use thalweg_types::{
+    BrokerEpoch, BrokerId, ClusterId, ErrorCode, LeaderEpoch, MetadataVersion, NodeId, PartitionEpoch,
+    PartitionId, Refusal, TopicId, TopicName, limits,
+};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::{ReceiverStream, WatchStream};
 use tokio_stream::{Stream, StreamExt};
@@ -65,8 +66,6 @@ pub struct Shared {
     pub hides_version: AtomicBool,
     /// Report a metadata version that is this much higher than the one that brokers receive.
     pub version_ahead: AtomicU64,
-    /// Do not support the question for the current metadata version, as an old controller.
-    pub is_old: AtomicBool,
     term: AtomicU64,
     /// The reports from brokers about data that the metadata does not list.
     pub reports: Mutex<Vec<internal::ReportDataRequest>>,
@@ -98,13 +97,12 @@ impl FakeController {
             damaged: Mutex::default(),
             hides_version: AtomicBool::new(false),
             version_ahead: AtomicU64::new(0),
-            is_old: AtomicBool::new(false),
             term: AtomicU64::new(3),
             reports: Mutex::default(),
         };
         let fake = FakeController { shared: Arc::new(shared), node: 1 };
         let cluster_id = ClusterId(cluster_id.into());
-        fake.propose(Command::InitCluster(InitCluster { cluster_id, feature_level: 1 })).unwrap();
+        fake.propose(Command::InitCluster(InitCluster { cluster_id, feature_level: FEATURE_LEVEL })).unwrap();
         fake
     }
 
@@ -164,7 +162,9 @@ impl FakeController {
     /// Creates a new metadata version without any change.
     fn bump(&self) -> u64 {
         let cluster_id = self.image().cluster_id().unwrap().clone();
-        self.propose(Command::InitCluster(InitCluster { cluster_id, feature_level: 1 })).unwrap().0
+        self.propose(Command::InitCluster(InitCluster { cluster_id, feature_level: FEATURE_LEVEL }))
+            .unwrap()
+            .0
     }
 
     fn lead(&self) -> Result<(), Status> {
@@ -192,15 +192,24 @@ impl FakeController {
                 self.answer(Command::BeginControlledShutdown(broker))?;
             }
             let may_shutdown = !self.refuses_stops.load(Ordering::Relaxed);
-            return Ok(internal::BrokerHeartbeatResponse { may_shutdown, ..Default::default() });
+            return Ok(internal::BrokerHeartbeatResponse {
+                may_shutdown,
+                fenced: false,
+                controller_time_ms: time(),
+            });
         }
         let returns = !self.keeps_fenced.load(Ordering::Relaxed);
         if returns && known.fenced && request.metadata_version >= known.epoch.get() as u64 {
             self.answer(Command::UnfenceBroker(broker))?;
         }
         let fenced = self.image().broker(broker.id).unwrap().fenced;
-        Ok(internal::BrokerHeartbeatResponse { fenced, ..Default::default() })
+        Ok(internal::BrokerHeartbeatResponse { fenced, may_shutdown: false, controller_time_ms: time() })
     }
+}
+
+/// The controller's time, as its responses have it.
+fn time() -> Option<i64> {
+    Some(thalweg_runtime::SystemClock.now_millis())
 }
 
 fn unsupported<T>() -> Result<T, Status> {
@@ -275,8 +284,10 @@ impl ControllerService for FakeController {
                     Err(status) => Err(status),
                 };
                 let over = answer.is_err();
-                let answer = answer
-                    .map(|h| internal::BrokerSessionResponse { heartbeat: Some(h), ..Default::default() });
+                let answer = answer.map(|h| internal::BrokerSessionResponse {
+                    heartbeat: Some(h),
+                    controller_time_ms: time(),
+                });
                 if answers.send(answer).await.is_err() || over {
                     return;
                 }
@@ -491,7 +502,7 @@ impl ControllerService for FakeController {
             leader_endpoint: leader_endpoint.unwrap_or_default(),
             term: self.term.load(Ordering::Relaxed),
             voters: (1..=addresses.len() as u64).collect(),
-            metadata_version: (current && !self.is_old.load(Ordering::Relaxed)).then_some(version),
+            metadata_version: current.then_some(version),
             ..Default::default()
         }))
     }

@@ -10,23 +10,23 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::state::Partitions;
-use thalweg_core::group::{
-    Attempt, Change, CommittedOffset, Committer, Group, GroupId, Heartbeat, HeartbeatAnswer, InstanceId,
-    MemberEpoch, MemberId, OFFSETS_TOPIC, Subscription, TopicLookup, TopicSpec,
+use thalweg_group_rules::{
+    Attempt, Change, CommittedOffset, Committer, Group, Heartbeat, HeartbeatOutcome, TopicLookup, TopicSpec,
 };
-use thalweg_core::metadata::command::{CoordinatorRef, CreateTopic, PlacementSpec, RegisterCoordinator};
-use thalweg_core::metadata::{Command, MetadataImage, Refusal, Response};
-use thalweg_core::{
-    CoordinatorEpoch, CoordinatorId, ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId, TopicName,
-};
+use thalweg_metadata::command::{CoordinatorRef, CreateTopic, PlacementSpec, RegisterCoordinator};
+use thalweg_metadata::{Command, MetadataImage, Response};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::coordinator_service_server::{CoordinatorService, CoordinatorServiceServer};
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::{GrpcServer, Shutdown};
+use thalweg_types::group::{GroupId, InstanceId, MemberEpoch, MemberId, Partitions, Subscription};
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::{
+    CoordinatorEpoch, CoordinatorId, ErrorCode, LeaderEpoch, Offset, PartitionId, Refusal, TopicId,
+    TopicIdPartition, TopicName,
+};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt};
@@ -270,6 +270,7 @@ impl FakeCoordinator {
                 return Err(Some(ApiError::new(ErrorCode::Unsupported, "the call is not known")));
             }
             Call::Cancel(_) => unreachable!("taken out before"),
+            Call::ConfigureGroup(_) => return Err(Some(ApiError::new(ErrorCode::UnknownGroup, "no group"))),
             Call::Classic(_) | Call::Queue(_) | Call::SchemaLog(_) => {
                 unreachable!("no test here uses Kafka's protocol, queues or schemas")
             }
@@ -298,7 +299,7 @@ impl FakeCoordinator {
             }
         };
         let breaks = |left: u64| left.checked_sub(1);
-        if writes && self.shared.breaks.fetch_update(Ordering::SeqCst, Ordering::SeqCst, breaks).is_ok() {
+        if writes && self.shared.breaks.try_update(Ordering::SeqCst, Ordering::SeqCst, breaks).is_ok() {
             return Err(None);
         }
         self.shared.answered.fetch_add(1, Ordering::SeqCst);
@@ -326,7 +327,7 @@ impl FakeCoordinator {
                 })?;
                 if let Some(next) = epoch {
                     let assignment = Some(next.owned.into_keys().collect());
-                    answer = HeartbeatAnswer { epoch: next.epoch, assignment };
+                    answer = HeartbeatOutcome { epoch: next.epoch, assignment };
                 }
             }
             let knows = beat.has.as_ref();
@@ -340,7 +341,7 @@ impl FakeCoordinator {
                     member_epoch: answer.epoch.0,
                     assignment: answer.assignment.as_ref().map(assigned),
                     heartbeat_interval_ms: 50,
-                    session_timeout_ms: None,
+                    ..Default::default()
                 });
             }
             beat.has = None;

@@ -2,17 +2,17 @@
 
 use crate::harness::*;
 use bytes::Bytes;
-use thalweg_core::group::{OFFSETS_TOPIC, lease_marker};
-use thalweg_core::metadata::Command;
-use thalweg_core::metadata::ShardLease;
-use thalweg_core::metadata::command::{CreateTopic, PlacementSpec, RegisterCoordinator};
-use thalweg_core::{
-    BrokerId, CoordinatorId, ErrorCode, LeaseEpoch, PartitionId, TopicId, TopicName, TopicPartition,
-};
+use thalweg_metadata::command::{CreateTopic, PlacementSpec, RegisterCoordinator};
+use thalweg_metadata::{Command, ShardLease};
 use thalweg_proto::v1::produce_stream_ack::Outcome;
 use thalweg_proto::v1::produce_stream_response::Event;
 use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 use thalweg_proto::{ApiError, LEASE_EPOCH_HEADER, v1};
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::shard::lease_marker;
+use thalweg_types::{
+    BrokerId, CoordinatorId, ErrorCode, LeaseEpoch, PartitionId, TopicId, TopicName, TopicPartition,
+};
 use tonic::Request;
 use tonic::transport::{Channel, Endpoint};
 
@@ -79,7 +79,7 @@ fn marker(lease: &ShardLease, sequence: i32) -> v1::ProduceRequest {
 pub fn marker_batch(lease: &ShardLease, sequence: i32) -> Bytes {
     let (key, value) = lease_marker(lease.epoch, CoordinatorId(1));
     let mut builder =
-        thalweg_core::batch::BatchBuilder::new(thalweg_core::compression::Compression::None, 4096);
+        thalweg_types::batch::BatchBuilder::new(thalweg_types::compression::Compression::None, 4096);
     builder.append(now(), Some(&key), Some(&value), &[]);
     builder.finish(stamp(lease.producer_id.get(), lease.producer_epoch.get(), sequence))
 }

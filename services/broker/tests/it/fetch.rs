@@ -3,12 +3,12 @@
 use crate::harness::*;
 use bytes::Bytes;
 use std::time::{Duration, Instant};
-use thalweg_core::batch::{BatchIter, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::{ErrorCode, Offset};
 use thalweg_proto::v1::fetch_stream_request::Command;
 use thalweg_proto::v1::partition_data::Data;
 use thalweg_proto::{ApiError, Detail, v1};
+use thalweg_types::batch::{BatchIter, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::{ErrorCode, Offset};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -104,7 +104,10 @@ async fn reads_never_see_above_the_high_watermark() {
         assert_eq!((values(data).len(), data.next_offset, data.high_watermark), (1, 1, 1));
     }
     assert_eq!(cluster.end_offset("t", 0).await, 1);
-    assert_eq!(cluster.values("t", 0).await.len(), 1);
+    let tail =
+        v1::TailRequest { topic: "t".into(), start: v1::TailStart::Earliest.into(), ..Default::default() };
+    let mut tailed = cluster.consumer().tail(tail).await.unwrap().into_inner();
+    assert_eq!(tailed.message().await.unwrap().unwrap().records.len(), 1);
     cluster.storage.open_gate();
 }
 
@@ -549,30 +552,6 @@ async fn only_a_confirmed_leader_reports_an_offset_beyond_the_end() {
         stream.assign("t", 0, 77, tag).await;
         assert_eq!(stream.data().await.error.unwrap().code(), v1::ErrorCode::OffsetOutOfRange);
     }
-}
-
-/// Old controllers, as during an upgrade, cannot tell the current metadata version. The broker then relies on
-/// its heartbeats.
-#[tokio::test]
-async fn old_controllers_do_not_prevent_out_of_range_errors() {
-    use std::sync::atomic::Ordering;
-    let cluster = Cluster::start().await;
-    cluster.controller.is_old.store(true, Ordering::Relaxed);
-    cluster.topic("t", 1, &[]).await;
-    fill(&cluster, "t", 0, &["a"]).await;
-    let fetched = |code: ErrorCode| {
-        let mut consumer = cluster.consumer();
-        let routing = v1::Routing::LeaderOnly as i32;
-        let partitions = vec![partition("t", 0, 77)];
-        let request = v1::FetchRequest { partitions, max_wait_ms: Some(0), routing, ..Default::default() };
-        let fetched = async move {
-            while api_error(&consumer.fetch(request.clone()).await.unwrap_err()).code != code {
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
-        };
-        tokio::time::timeout(TEST_TIMEOUT, fetched)
-    };
-    fetched(ErrorCode::OffsetOutOfRange).await.unwrap();
 }
 
 #[tokio::test]

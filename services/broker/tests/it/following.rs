@@ -5,12 +5,12 @@ use crate::harness::*;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_broker::replicas::{Lookup, Partition};
-use thalweg_core::batch::{Limits, ValidBatch};
-use thalweg_core::metadata::Command;
-use thalweg_core::metadata::command::{PartitionMove, ReassignPartitions};
-use thalweg_core::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicName, TopicPartition};
+use thalweg_metadata::Command;
+use thalweg_metadata::command::{PartitionMove, ReassignPartitions};
 use thalweg_partition::ReadBound;
 use thalweg_proto::v1;
+use thalweg_types::batch::{Limits, ValidBatch};
+use thalweg_types::{BrokerId, LeaderEpoch, Offset, PartitionId, TopicName, TopicPartition};
 
 const THREE: &[&[i32]] = &[&[0, 1, 2]];
 

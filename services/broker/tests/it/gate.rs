@@ -3,7 +3,8 @@
 use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
-use thalweg_partition::storage::{DirEntry, DirLock, LogFile, Mapping, OpenMode, SimStorage, Storage};
+use thalweg_partition::storage::{DirEntry, DirLock, LogFile, Mapping, OpenMode, Storage};
+use thalweg_sim_disk::SimStorage;
 
 #[derive(Debug, Clone)]
 pub struct GatedStorage {

@@ -5,11 +5,11 @@ use crate::coordinator::{FakeCoordinator, Groups};
 use crate::harness::*;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use thalweg_core::{CoordinatorId, ErrorCode};
 use thalweg_proto::v1::group_service_client::GroupServiceClient;
 use thalweg_proto::v1::partition_data::Data;
 use thalweg_proto::v1::reset_offsets_request::To;
 use thalweg_proto::{ApiError, Detail, v1};
+use thalweg_types::{CoordinatorId, ErrorCode};
 use tonic::transport::Channel;
 
 pub struct GroupSetup {
@@ -106,7 +106,7 @@ async fn commits_of_many_callers_are_batched_and_read_back() {
     let mut callers = tokio::task::JoinSet::new();
     for partition in 0..64 {
         let mut client = client(&setup.cluster);
-        let offset = v1::OffsetToCommit { metadata: "mine".into(), ..offset(partition, 7) };
+        let offset = v1::OffsetToCommit { metadata: "mine".into(), ..offset(partition, 0) };
         callers.spawn(async move { client.commit_offsets(commit("", 0, vec![offset])).await.unwrap() });
     }
     while let Some(answer) = callers.join_next().await {
@@ -118,7 +118,7 @@ async fn commits_of_many_callers_are_batched_and_read_back() {
     let read = v1::FetchOffsetsRequest { group_id: "g".into(), ..Default::default() };
     let answer = call!(&setup.cluster, fetch_offsets, read).unwrap();
     assert_eq!(answer.offsets.len(), 64);
-    assert!(answer.offsets.iter().all(|found| found.offset == 7 && found.metadata == "mine"));
+    assert!(answer.offsets.iter().all(|found| found.offset == 0 && found.metadata == "mine"));
 }
 
 #[tokio::test]
@@ -127,6 +127,7 @@ async fn each_error_has_its_code() {
     let setup = setup(1).await;
     let cluster = &setup.cluster;
     cluster.topic("t", 1, &[]).await;
+    fill(cluster, 0, &["a"]).await;
     let a = call!(cluster, heartbeat, joining("a")).unwrap();
     let b = call!(cluster, heartbeat, joining("b")).unwrap();
     let epoch = a.member_epoch;
@@ -227,6 +228,7 @@ async fn each_error_has_its_code() {
 async fn a_call_waits_for_a_coordinator_that_loads_moves_or_starts() {
     let cluster = Cluster::start().await;
     cluster.topic("t", 1, &[]).await;
+    fill(&cluster, 0, &["a", "b", "c", "d"]).await;
     let outcome = call!(&cluster, commit_offsets, commit("", 0, vec![offset(0, 1)]));
     assert_eq!(refused(outcome).0, ErrorCode::CoordinatorNotAvailable, "there is none, also after 5 s");
     let groups = Groups::new(&cluster.controller, 1);
@@ -275,6 +277,7 @@ async fn a_call_waits_for_a_coordinator_that_loads_moves_or_starts() {
 async fn a_call_without_a_deadline_gives_up_on_a_coordinator_that_keeps_loading() {
     let setup = setup(1).await;
     setup.cluster.topic("t", 1, &[]).await;
+    fill(&setup.cluster, 0, &["a"]).await;
     setup.coordinator.shared.loads_ms.store(1_200, Ordering::SeqCst);
     let outcome = call!(&setup.cluster, commit_offsets, commit("", 0, vec![offset(0, 1)]));
     let error = outcome.unwrap_err();
@@ -338,6 +341,7 @@ async fn a_list_has_the_groups_of_all_coordinators_or_none() {
     let (cluster, groups) = (&setup.cluster, &setup.groups);
     let second = groups.coordinator(2).await;
     cluster.topic("t", 1, &[]).await;
+    fill(cluster, 0, &["a"]).await;
     for group in ["one", "four", "three", "a"] {
         let request =
             v1::CommitOffsetsRequest { group_id: group.into(), ..commit("", 0, vec![offset(0, 1)]) };
@@ -373,10 +377,10 @@ async fn offsets_are_reset_in_every_form_within_the_log() {
     };
     let nothing = v1::ResetOffsetsRequest { topics: vec![], ..reset(&[], To::Offset(1), true) };
     assert_eq!(refused(call!(cluster, reset_offsets, nothing)).0, ErrorCode::UnknownGroup);
-    let shown = call!(cluster, reset_offsets, reset(&[], To::Offset(5), true)).unwrap().results;
+    let shown = call!(cluster, reset_offsets, reset(&[], To::Offset(1), true)).unwrap().results;
     assert_eq!(
         shown.iter().map(|r| (r.partition, r.before, r.after)).collect::<Vec<_>>(),
-        [(0, None, 5), (1, None, 2)]
+        [(0, None, 2), (1, None, 1)]
     );
     assert_eq!(setup.groups.committed("g", "t", 0), -1, "only shown");
     let position = |spec: v1::OffsetSpec, timestamp_ms| {
@@ -459,6 +463,7 @@ async fn a_group_is_described_once_and_the_answer_size_is_limited() {
     let setup = setup(1).await;
     let cluster = &setup.cluster;
     cluster.topic("t", 1, &[]).await;
+    fill(cluster, 0, &["a"]).await;
     for group in ["a", "b", "c", "d", "e", "f", "g"] {
         let request =
             v1::CommitOffsetsRequest { group_id: group.into(), ..commit("", 0, vec![offset(0, 1)]) };
@@ -488,6 +493,7 @@ async fn an_unread_answer_counts_and_blocks_only_large_ones() {
     let groups = Groups::new(&cluster.controller, 1);
     let coordinator = groups.coordinator(1).await;
     cluster.topic("t", 1, &[]).await;
+    fill(&cluster, 0, &["a"]).await;
     let one = || commit("", 0, vec![offset(0, 1)]);
     call!(&cluster, commit_offsets, one()).unwrap();
     let text = &coordinator.shared.text_bytes;

@@ -4,12 +4,12 @@ use crate::fence::{applied, create_groups, lease_of, marker_batch, register_coor
 use crate::harness::*;
 use crate::replication::register_follower;
 use std::time::Duration;
-use thalweg_core::metadata::ShardLease;
-use thalweg_core::{BrokerId, ErrorCode};
+use thalweg_metadata::ShardLease;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::append_response::Outcome;
 use thalweg_proto::internal::v1::group_log_service_client::GroupLogServiceClient;
 use thalweg_proto::internal::v1::{AppendRequest, AppendResponse};
+use thalweg_types::{BrokerId, ErrorCode};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::transport::Channel;

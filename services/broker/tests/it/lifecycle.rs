@@ -5,12 +5,12 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use thalweg_broker::StartError;
-use thalweg_core::metadata::Command;
-use thalweg_core::metadata::command::{BrokerRef, DeleteTopic, TopicRef};
-use thalweg_core::{BrokerId, ErrorCode, TopicName};
+use thalweg_metadata::Command;
+use thalweg_metadata::command::{BrokerRef, DeleteTopic, TopicRef};
 use thalweg_partition::storage::{OpenMode, Storage};
 use thalweg_proto::v1;
 use thalweg_runtime::Shutdown;
+use thalweg_types::{BrokerId, ErrorCode, TopicName};
 
 #[tokio::test]
 async fn a_restart_keeps_the_data_and_the_high_watermark() {
@@ -101,7 +101,7 @@ async fn a_data_directory_in_use_or_of_another_cluster_is_refused() {
     assert_eq!(foreign.code(), ErrorCode::InconsistentClusterId, "{foreign}");
 
     let mut wanted = config(&cluster.controllers);
-    wanted.cluster_id = Some(thalweg_core::ClusterId("elsewhere".into()));
+    wanted.cluster_id = Some(thalweg_types::ClusterId("elsewhere".into()));
     let refused = run(wanted, &cluster.storage, &Shutdown::new()).await.unwrap_err();
     assert!(matches!(refused, StartError::OtherCluster { .. }), "{refused}");
     shutdown.trigger();

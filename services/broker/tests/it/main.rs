@@ -26,5 +26,6 @@ mod refusals;
 mod replication;
 mod session_timeout;
 mod silent;
+mod stalled_readers;
 mod subscribe;
 mod transaction;

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use thalweg_broker::{Broker, BrokerSeams, Port, WallClock};
-use thalweg_core::metadata::Command;
-use thalweg_core::metadata::command::{BrokerRef, RegisterBroker};
-use thalweg_core::{BrokerEpoch, BrokerId, ErrorCode};
+use thalweg_metadata::Command;
+use thalweg_metadata::command::{BrokerRef, RegisterBroker};
 use thalweg_partition::CommitMode;
 use thalweg_proto::v1;
 use thalweg_runtime::{Dialer, Incoming, Shutdown};
+use thalweg_types::{BrokerEpoch, BrokerId, ErrorCode};
 
 async fn until(what: impl Fn() -> bool) {
     let reached = async {
@@ -313,7 +313,7 @@ async fn any_broker_reports_the_progress_of_a_reassignment() {
     brokers.members[&1].storage.close_gate();
     let mut admin = brokers.admin(2);
     let to = vec![v1::PartitionReassignment { topic: "t".into(), partition: 0, replicas: vec![1] }];
-    let request = v1::ReassignPartitionsRequest { reassignments: to, validate_only: false };
+    let request = v1::ReassignPartitionsRequest { reassignments: to, ..Default::default() };
     let noted = admin.reassign_partitions(request).await.unwrap().into_inner();
     assert_eq!(noted.results[0].error, None);
     brokers.wait_applied(noted.metadata_version).await;

@@ -3,10 +3,10 @@
 use crate::harness::*;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use thalweg_core::ErrorCode;
-use thalweg_core::compression::Compression;
-use thalweg_core::partitioner::partition_for_key;
 use thalweg_proto::v1;
+use thalweg_types::ErrorCode;
+use thalweg_types::compression::Compression;
+use thalweg_types::partitioner::partition_for_key;
 
 #[tokio::test]
 async fn plain_records_are_read_back_unchanged_with_every_codec() {

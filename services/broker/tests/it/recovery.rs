@@ -2,16 +2,16 @@
 
 use crate::harness::*;
 use std::path::{Path, PathBuf};
-use thalweg_core::metadata::Command;
-use thalweg_core::metadata::command::{BrokerRef, DeleteTopic, Recovery, RestoreTopic, TopicRef};
-use thalweg_core::{BrokerId, TopicId, TopicName};
+use thalweg_metadata::Command;
+use thalweg_metadata::command::{BrokerRef, DeleteTopic, Recovery, RestoreTopic, TopicRef};
 use thalweg_partition::storage::{OpenMode, Storage};
 use thalweg_proto::v1::{self, ProblemKind};
+use thalweg_types::{BrokerId, TopicId, TopicName};
 
-/// A cluster at the newest feature level, with a topic `old` that has one record.
+/// A cluster with a topic `old` that has one record.
 async fn cluster() -> Cluster {
     let cluster = Cluster::start().await;
-    cluster.controller.upgrade(1);
+    cluster.controller.begin_leadership(1);
     cluster.topic("old", 1, &[]).await;
     cluster.produce(produce_batch("old", 0, batch(&["a"]), v1::Acks::All)).await.unwrap();
     cluster

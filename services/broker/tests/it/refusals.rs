@@ -2,10 +2,10 @@
 
 use crate::harness::*;
 use bytes::{Bytes, BytesMut};
-use thalweg_core::ErrorCode;
-use thalweg_core::batch::{BatchHeader, HEADER_LEN, ProducerStamp, crc_of};
-use thalweg_core::compression::Compression;
 use thalweg_proto::{ApiError, scan, v1};
+use thalweg_types::ErrorCode;
+use thalweg_types::batch::{BatchHeader, HEADER_LEN, ProducerStamp, crc_of};
+use thalweg_types::compression::Compression;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Changes the header of a batch and corrects the checksum.
@@ -47,7 +47,7 @@ async fn malformed_batches_are_refused_without_side_effects() {
         let length = bytes.len() as i32 - 12;
         with_changed_header(&bytes.freeze(), |header| {
             header.batch_length = length;
-            header.attributes = thalweg_core::batch::Attributes::new(Compression::Zstd, false);
+            header.attributes = thalweg_types::batch::Attributes::new(Compression::Zstd, false);
         })
     };
     assert!(bomb.len() < 64 * 1024);
@@ -137,7 +137,7 @@ async fn one_bad_partition_of_several_does_not_fail_the_others() {
     // Two keys that go to different partitions. One of the two records is too large.
     let key_of = |partition| {
         let keys = (0..100).map(|n| n.to_string());
-        let on = |key: &String| thalweg_core::partitioner::partition_for_key(key.as_bytes(), 2).get();
+        let on = |key: &String| thalweg_types::partitioner::partition_for_key(key.as_bytes(), 2).get();
         keys.into_iter().find(|key| on(key) == partition).unwrap()
     };
     let records = vec![record(Some(&key_of(0)), "small"), record(Some(&key_of(1)), &"x".repeat(2000))];

@@ -3,18 +3,15 @@
 use crate::harness::*;
 use std::time::Duration;
 use thalweg_broker::replicas::{Lookup, Partition};
-use thalweg_core::metadata::Command;
-use thalweg_core::metadata::command::{
-    BrokerRef, InitCluster, PartitionMove, ReassignPartitions, RegisterBroker,
-};
-use thalweg_core::metadata::features::finalize;
-use thalweg_core::metadata::image::FEATURE_LEVEL;
-use thalweg_core::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionId, TopicName, TopicPartition};
+use thalweg_metadata::Command;
+use thalweg_metadata::command::{BrokerRef, InitCluster, PartitionMove, ReassignPartitions, RegisterBroker};
 use thalweg_partition::LogMode;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::partition_end::Reason;
 use thalweg_proto::internal::v1::replication_service_client::ReplicationServiceClient;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::feature_level::FEATURE_LEVEL;
+use thalweg_types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionId, TopicName, TopicPartition};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -86,7 +83,7 @@ impl Follower {
         loop {
             let news = self.next().await.unwrap();
             assert_eq!(news.end, None);
-            if let Some(last) = thalweg_core::batch::BatchIter::new(&news.record_batches).last() {
+            if let Some(last) = thalweg_types::batch::BatchIter::new(&news.record_batches).last() {
                 return (news.clone(), last.unwrap().header.next_offset().get());
             }
         }
@@ -260,8 +257,6 @@ async fn a_follower_with_a_full_disk_leaves_the_isr_and_writes_continue() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_a_full_disk_is_replaced_and_follows_when_it_has_space() {
     let cluster = Cluster::start().await;
-    let level = finalize(&cluster.controller.image(), FEATURE_LEVEL);
-    cluster.controller.propose(level).unwrap();
     let epoch = register_follower(&cluster, 1);
     topic_on(&cluster, &[0, 1], &[("min.insync.replicas", "2")]).await;
     let mut follower = Follower::connect(&cluster, hello(1, epoch), PLENTY).await;
@@ -403,7 +398,10 @@ async fn a_follower_with_newer_metadata_waits_for_the_leader() {
     assert_eq!(first.slot, 1);
     begin_next_epoch(&cluster);
     let cluster_id = cluster.controller.image().cluster_id().unwrap().clone();
-    cluster.controller.propose(Command::InitCluster(InitCluster { cluster_id, feature_level: 1 })).unwrap();
+    cluster
+        .controller
+        .propose(Command::InitCluster(InitCluster { cluster_id, feature_level: FEATURE_LEVEL }))
+        .unwrap();
     let news = follower.next().await.unwrap();
     assert_eq!((news.slot, news.end), (0, None));
 }
@@ -578,9 +576,16 @@ async fn catalogue_05_a_segment_roll_exposes_no_uncommitted_record() {
         assert_eq!(follower.batches().await.1, n);
         assert_eq!(partition(&cluster).log().segment_count() as i64, n, "each in a segment of its own");
         assert_eq!(cluster.end_offset("t", 0).await, n - 1);
-        assert_eq!(cluster.values("t", 0).await.len() as i64, n - 1);
+        let request = v1::FetchRequest {
+            partitions: vec![v1::FetchPartition { topic: "t".into(), offset: n - 1, ..Default::default() }],
+            max_wait_ms: Some(0),
+            ..Default::default()
+        };
+        let fetched = cluster.consumer().fetch(request).await.unwrap().into_inner();
+        assert!(fetched.partitions.iter().all(|data| crate::fetch::values(data).is_empty()), "{fetched:?}");
         follower.position(0, n).await;
         until("it is committed", || partition(&cluster).log().high_watermark().get() == n).await;
+        assert_eq!(cluster.values("t", 0).await.len() as i64, n);
     }
 }
 

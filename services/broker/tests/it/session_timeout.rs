@@ -4,8 +4,8 @@ use crate::coordinator::DEFAULT_SESSION;
 use crate::group::{Poller, options, setup};
 use crate::subscribe::{Member, start};
 use std::time::Duration;
-use thalweg_core::group::GroupId;
 use thalweg_proto::v1;
+use thalweg_types::group::GroupId;
 
 #[tokio::test]
 async fn the_coordinator_decides_the_session_timeout_that_a_member_does_not_name() {

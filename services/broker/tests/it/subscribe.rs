@@ -4,12 +4,12 @@ use crate::group::{GroupSetup, client, setup, subscription};
 use crate::harness::*;
 use bytes::Bytes;
 use std::time::Duration;
-use thalweg_core::ErrorCode;
-use thalweg_core::batch::BatchIter;
 use thalweg_proto::v1;
 use thalweg_proto::v1::partition_data::Data;
 use thalweg_proto::v1::subscribe_request::Command;
 use thalweg_proto::v1::subscribe_response::Event;
+use thalweg_types::ErrorCode;
+use thalweg_types::batch::BatchIter;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -299,8 +299,10 @@ async fn a_stream_pauses_resumes_and_seeks_exactly() {
     member.seek(0, 3).await;
     let data = member.records().await;
     assert_eq!((value(&data).as_str(), data.tag), ("d", 2));
-    // An offset outside the log: the offset reset decides where to start.
+    // After a seek beyond the end, the partition waits for another seek.
     member.seek(0, 77).await;
+    assert_eq!(member.records().await.error.unwrap().code(), v1::ErrorCode::OffsetOutOfRange);
+    member.seek(0, 0).await;
     assert_eq!(member.value().await, "a");
     // Commands for a partition that the member does not have get an error and have no other effect.
     member.send(Command::Pause(v1::SubscribePause { partitions: partition_list(9) })).await;

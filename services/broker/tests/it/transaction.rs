@@ -13,12 +13,12 @@ use crate::brokers::Brokers;
 use crate::coordinator::{FakeCoordinator, Groups};
 use crate::harness::*;
 use std::collections::BTreeMap;
-use thalweg_core::batch::ProducerStamp;
-use thalweg_core::compression::Compression;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 use thalweg_proto::v1::transaction_service_client::TransactionServiceClient;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::batch::ProducerStamp;
+use thalweg_types::compression::Compression;
 use tonic::Status;
 use tonic::transport::Channel;
 
@@ -31,7 +31,7 @@ pub struct Setup {
 
 pub async fn setup() -> Setup {
     let cluster = Cluster::start().await;
-    cluster.controller.upgrade(1);
+    cluster.controller.begin_leadership(1);
     let groups = Groups::new(&cluster.controller, 2);
     let coordinator = groups.coordinator(1).await;
     cluster.topic("t", 3, &[]).await;
@@ -42,7 +42,7 @@ pub async fn setup() -> Setup {
 /// has.
 pub async fn setup_brokers() -> (Brokers, Groups, FakeCoordinator) {
     let brokers = Brokers::start(3).await;
-    brokers.controller.upgrade(1);
+    brokers.controller.begin_leadership(1);
     let groups = Groups::new(&brokers.controller, 2);
     let coordinator = groups.coordinator(1).await;
     brokers.topic("t", &[&[0], &[1], &[2]]).await;

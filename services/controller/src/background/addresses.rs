@@ -6,10 +6,10 @@ use crate::quorum::Quorum;
 use crate::service::Voters;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use thalweg_core::NodeId;
-use thalweg_core::metadata::command::PutController;
-use thalweg_core::metadata::{Command, Endpoint, MetadataImage};
+use thalweg_metadata::command::PutController;
+use thalweg_metadata::{Command, MetadataImage};
 use thalweg_raft::RaftStatus;
+use thalweg_types::{Endpoint, NodeId};
 use tokio::sync::watch::{self, error::RecvError};
 use tokio::time::sleep;
 
@@ -33,7 +33,7 @@ pub async fn run(quorum: &Quorum, peers: &Peers, voters: &Voters) {
             changed = change(&mut status, &members) => changed.is_err(),
         };
         if gone {
-            // The Raft node has ended. This duty ends with the leadership.
+            // The Raft node has ended. This task ends with the leadership.
             return std::future::pending().await;
         }
     }
@@ -81,9 +81,10 @@ fn plan(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::metadata::apply;
-    use thalweg_core::metadata::command::InitCluster;
-    use thalweg_core::{ClusterId, MetadataVersion};
+    use thalweg_metadata::apply;
+    use thalweg_metadata::command::InitCluster;
+    use thalweg_types::feature_level::FEATURE_LEVEL;
+    use thalweg_types::{ClusterId, MetadataVersion};
 
     #[test]
     fn the_image_contains_the_advertised_addresses() {
@@ -95,7 +96,7 @@ mod tests {
                 apply(image, MetadataVersion(version), &command).unwrap();
             }
         };
-        let init = InitCluster { cluster_id: ClusterId("x".into()), feature_level: 1 };
+        let init = InitCluster { cluster_id: ClusterId("x".into()), feature_level: FEATURE_LEVEL };
         run(&mut image, vec![Command::InitCluster(init)]);
         let at = |text: &str| text.parse::<Endpoint>().unwrap();
         let mut members: BTreeSet<NodeId> = [1, 2, 3].map(NodeId).into();

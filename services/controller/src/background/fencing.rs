@@ -100,8 +100,8 @@ mod tests {
     use super::*;
     use crate::process_kind::Brokers;
     use std::cell::{Cell, RefCell};
-    use thalweg_core::{BrokerEpoch, BrokerId, ErrorCode};
     use thalweg_proto::ApiError;
+    use thalweg_types::{BrokerEpoch, BrokerId, ErrorCode};
 
     /// Three brokers that fail one second apart, sessions that break all the time, and a group that commits
     /// nothing.

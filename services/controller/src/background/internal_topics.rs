@@ -1,24 +1,26 @@
 //! Creates the internal topics: `__consumer_offsets` once there are a coordinator and enough brokers,
 //! `__transaction_state` when the first transactional id is used, `__schemas` with the first change of the schema
 //! registry, and `__delayed` with the first delayed record. If the metadata was lost, they are restored from the brokers' data.
+//! Their replicas follow the number of brokers.
 
+use crate::add_replicas;
 use crate::config::{ControllerConfig, PROPOSE_TIMEOUT};
 use crate::quorum::{Quorum, no_leader};
 use crate::recovery::Recoveries;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use thalweg_core::config::Overrides;
-use thalweg_core::delay::MAX_SHARDS;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::backup::RestoreScope;
-use thalweg_core::metadata::command::{CreateTopic, PlacementSpec};
-use thalweg_core::metadata::features::{DELAYS_LEVEL, SCHEMAS_LEVEL, TRANSACTIONS_LEVEL};
-use thalweg_core::metadata::shards::{DELAYED_TOPIC, FIXED_SETTINGS, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
-use thalweg_core::metadata::{Command, MetadataImage};
-use thalweg_core::replication::default_min_insync;
-use thalweg_core::{ErrorCode, MetadataVersion, TopicId, TopicName};
+use thalweg_metadata::backup::RestoreScope;
+use thalweg_metadata::command::{CreateTopic, PlacementSpec};
+use thalweg_metadata::more_replicas::{self, ReplicaChanges};
+use thalweg_metadata::shards::FIXED_SETTINGS;
+use thalweg_metadata::{Command, MetadataImage};
 use thalweg_proto::ApiError;
+use thalweg_types::config::Overrides;
+use thalweg_types::delay::MAX_SHARDS;
+use thalweg_types::internal_topics::{DELAYED_TOPIC, OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
+use thalweg_types::replication::default_min_insync;
+use thalweg_types::{ErrorCode, MetadataVersion, TopicId, TopicName};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -35,6 +37,9 @@ const MESSAGE_BYTES: &str = "8388608";
 /// How long brokers may take to report data that they have set aside, once there are enough brokers.
 const REPORT_WAIT: Duration = Duration::from_secs(5);
 
+/// The replicas of an internal topic in a cluster with as many brokers, even if it is configured with fewer.
+const REDUNDANT_REPLICAS: usize = 3;
+
 /// An internal topic and its wanted settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct InternalTopicSpec {
@@ -44,7 +49,7 @@ struct InternalTopicSpec {
     /// The number of partitions. It cannot change, because it decides to which partition a group or a
     /// transactional id belongs.
     partitions: i32,
-    /// The replication factor. The topic is created once there are as many brokers.
+    /// The configured replication factor. The topic is created once there are as many brokers.
     replication_factor: i32,
 }
 
@@ -67,6 +72,8 @@ pub struct InternalTopic {
     is_needed: Arc<watch::Sender<bool>>,
     /// Whether it is not created after a loss of the metadata. Brokers that the controllers no longer know may have it.
     awaits_earlier: Arc<AtomicBool>,
+    /// Whether the topic may get more replicas than are configured.
+    auto_balance: bool,
 }
 
 impl InternalTopic {
@@ -82,6 +89,7 @@ impl InternalTopic {
             wanted,
             is_needed: Arc::new(watch::Sender::new(true)),
             awaits_earlier: Arc::default(),
+            auto_balance: config.auto_balance,
         }
     }
 
@@ -97,6 +105,7 @@ impl InternalTopic {
             wanted,
             is_needed: Arc::new(watch::Sender::new(false)),
             awaits_earlier: Arc::default(),
+            auto_balance: config.auto_balance,
         }
     }
 
@@ -113,6 +122,7 @@ impl InternalTopic {
             wanted,
             is_needed: Arc::new(watch::Sender::new(false)),
             awaits_earlier: Arc::new(true.into()),
+            auto_balance: config.auto_balance,
         }
     }
 
@@ -129,6 +139,7 @@ impl InternalTopic {
             wanted,
             is_needed: Arc::new(watch::Sender::new(false)),
             awaits_earlier: Arc::default(),
+            auto_balance: config.auto_balance,
         }
     }
 
@@ -146,11 +157,39 @@ impl InternalTopic {
         }
     }
 
+    fn configured_replicas(&self) -> usize {
+        self.wanted.replication_factor.unsigned_abs() as usize
+    }
+
+    /// The number of replicas that the topic should have in this cluster.
+    fn replicas(&self, image: &MetadataImage) -> usize {
+        let is_redundant = self.auto_balance && replica_takers(image) >= REDUNDANT_REPLICAS;
+        if is_redundant {
+            self.configured_replicas().max(REDUNDANT_REPLICAS)
+        } else {
+            self.configured_replicas()
+        }
+    }
+
+    /// The changes that fit the replicas of the existing topic to the brokers. A drain never lowers their number below the
+    /// configured one.
+    fn resize(&self, image: &MetadataImage) -> ReplicaChanges {
+        let Some(topic) = image.topic(self.wanted.name) else { return ReplicaChanges::default() };
+        if !topic.internal || image.balancer().paused {
+            return ReplicaChanges::default();
+        }
+        let raised = more_replicas::raise(image, &[topic.as_ref()], self.replicas(image));
+        if raised.moves.is_empty() {
+            return more_replicas::lower_for_drains(image, topic, self.configured_replicas());
+        }
+        raised
+    }
+
     /// Waits until the topic exists. Returns the version of metadata that contains it. Call this on the
     /// leader.
     ///
     /// Errors: `COORDINATOR_NOT_AVAILABLE` if no coordinator or too few brokers run,
-    /// `INCOMPATIBLE_FEATURE_LEVEL`, `POLICY_VIOLATION`, `CONTROLLER_NOT_AVAILABLE`, `REQUEST_TIMED_OUT`.
+    /// `POLICY_VIOLATION`, `CONTROLLER_NOT_AVAILABLE`, `REQUEST_TIMED_OUT`.
     pub async fn create(&self, quorum: &Quorum) -> Result<MetadataVersion, ApiError> {
         let (mut changed, mut status) = (quorum.published().feed.version(), quorum.status());
         let created = async {
@@ -161,7 +200,7 @@ impl InternalTopic {
                     Next::Nothing => return Ok(image.version()),
                     Next::Create => _ = self.is_needed.send_replace(true),
                     // The cluster is being founded.
-                    Next::AwaitLevel if image.cluster_id().is_none() => {}
+                    _ if image.cluster_id().is_none() => {}
                     waits => return Err(self.wanted.refusal(waits, &image)),
                 }
                 if changed.changed().await.is_err() {
@@ -179,7 +218,7 @@ impl InternalTopic {
         }
     }
 
-    /// Creates the topic while this controller leads. `may_have_old_data`: the cluster was founded with a
+    /// Creates and resizes the topic while this controller leads. `may_have_old_data`: the cluster was founded with a
     /// given id, so brokers may hold its earlier data.
     pub async fn run(&self, quorum: &Quorum, recoveries: &Recoveries, may_have_old_data: bool) {
         let wanted = self.wanted;
@@ -224,11 +263,13 @@ impl InternalTopic {
                 continue;
             }
             if next == Next::Create {
-                match quorum.propose(&create(wanted, rand::random(), rand::random())).await {
+                let replication_factor = i32::try_from(self.replicas(&image)).unwrap_or(i32::MAX);
+                let spec = InternalTopicSpec { replication_factor, ..wanted };
+                match quorum.propose(&create(spec, rand::random(), rand::random())).await {
                     Ok(_) => tracing::info!(
                         topic = wanted.name,
                         partitions = wanted.partitions,
-                        replication_factor = wanted.replication_factor,
+                        replication_factor,
                         "internal topic created"
                     ),
                     Err(error) => {
@@ -238,13 +279,28 @@ impl InternalTopic {
                     }
                 }
             }
+            let changes = self.resize(&image);
+            if !changes.moves.is_empty() {
+                match add_replicas::start(quorum, &changes).await {
+                    Ok(()) => tracing::info!(
+                        topic = wanted.name,
+                        partitions = changes.moves.len(),
+                        "the replicas of the internal topic follow the number of brokers"
+                    ),
+                    Err(error) => {
+                        tracing::warn!(topic = wanted.name, %error, "could not change the replicas of the internal topic; retrying");
+                        tokio::time::sleep(RETRY_PAUSE).await;
+                    }
+                }
+                continue;
+            }
             tokio::select! {
                 Ok(()) = needed.changed() => {}
                 Ok(()) = changed.changed() => {}
                 // Brokers may report that they have set the topic aside. Its transactions must not stay open,
                 // even if nobody begins another one.
                 () = tokio::time::sleep(REPORT_WAIT), if image.topic(wanted.name).is_none() => {}
-                // The Raft node has ended. This duty ends with the leadership.
+                // The Raft node has ended. This task ends with the leadership.
                 else => return std::future::pending().await,
             }
         }
@@ -256,8 +312,6 @@ impl InternalTopic {
 enum Next {
     /// The topic exists, or nobody needs it.
     Nothing,
-    /// The cluster's feature level does not have the topic.
-    AwaitLevel,
     /// No coordinator is registered.
     AwaitCoordinator,
     /// Too few brokers could hold a replica.
@@ -278,7 +332,6 @@ fn next(image: &MetadataImage, wanted: InternalTopicSpec, is_needed: bool) -> Ne
     let replicas = usize::try_from(wanted.replication_factor).unwrap_or(usize::MAX);
     match image.topic(wanted.name) {
         _ if !is_needed => Next::Nothing,
-        _ if image.feature_level() < wanted.needed_level() => Next::AwaitLevel,
         Some(topic) if topic.internal => Next::Nothing,
         Some(_) => Next::NameTaken,
         None if wanted.has_users_data() && restores_cluster(image) => Next::AwaitRestore,
@@ -318,7 +371,6 @@ fn log_wait(next: Next, image: &MetadataImage, wanted: InternalTopicSpec) {
             wanted.users
         ),
         Next::Nothing
-        | Next::AwaitLevel
         | Next::AwaitCoordinator
         | Next::AwaitReports
         | Next::AwaitEarlier
@@ -334,28 +386,10 @@ impl InternalTopicSpec {
         [SCHEMAS_TOPIC, DELAYED_TOPIC].contains(&self.name)
     }
 
-    fn needed_level(self) -> u16 {
-        match self.name {
-            TRANSACTIONS_TOPIC => TRANSACTIONS_LEVEL,
-            SCHEMAS_TOPIC => SCHEMAS_LEVEL,
-            DELAYED_TOPIC => DELAYS_LEVEL,
-            _ => 0,
-        }
-    }
-
     /// The error for a caller that needs the topic.
     fn refusal(self, waits: Next, image: &MetadataImage) -> ApiError {
         let InternalTopicSpec { name, users, replication_factor, .. } = self;
         match waits {
-            Next::AwaitLevel => {
-                let message = format!(
-                    "{users} need feature level {}, and the cluster is at level {}; when every process is \
-                     new enough, raise it: thalweg cluster features upgrade",
-                    self.needed_level(),
-                    image.feature_level()
-                );
-                ApiError::new(ErrorCode::IncompatibleFeatureLevel, message)
-            }
             Next::NameTaken => {
                 let message =
                     format!("a user's topic has the name {name}, which the cluster needs; delete it");
@@ -424,13 +458,13 @@ fn create(wanted: InternalTopicSpec, id: [u8; 16], seed: u64) -> Command {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::metadata::apply;
-    use thalweg_core::metadata::backup::{BackupChange, RestoreSpec};
-    use thalweg_core::metadata::command::{
+    use thalweg_metadata::apply;
+    use thalweg_metadata::backup::{BackupChange, RestoreSpec};
+    use thalweg_metadata::command::{
         BrokerRef, DrainBroker, InitCluster, RegisterBroker, RegisterCoordinator,
     };
-    use thalweg_core::metadata::features::BACKUP_LEVEL;
-    use thalweg_core::{BrokerEpoch, BrokerId, ClusterId, CoordinatorId, MetadataVersion, Timestamp};
+    use thalweg_types::feature_level::FEATURE_LEVEL;
+    use thalweg_types::{BrokerEpoch, BrokerId, ClusterId, CoordinatorId, MetadataVersion, Timestamp};
 
     const WANTED: InternalTopicSpec =
         InternalTopicSpec { name: OFFSETS_TOPIC, users: "groups", partitions: 5, replication_factor: 3 };
@@ -441,12 +475,8 @@ mod tests {
     }
 
     fn founded() -> MetadataImage {
-        founded_at(1)
-    }
-
-    fn founded_at(feature_level: u16) -> MetadataImage {
         let mut image = MetadataImage::new();
-        let init = InitCluster { cluster_id: ClusterId("x".into()), feature_level };
+        let init = InitCluster { cluster_id: ClusterId("x".into()), feature_level: FEATURE_LEVEL };
         run(&mut image, Command::InitCluster(init));
         image
     }
@@ -486,8 +516,7 @@ mod tests {
     fn the_registry_is_not_created_while_the_brokers_that_are_down_could_have_all_its_replicas() {
         let wanted =
             InternalTopicSpec { name: SCHEMAS_TOPIC, partitions: 1, replication_factor: 2, ..WANTED };
-        assert_eq!(next(&founded_at(SCHEMAS_LEVEL - 1), wanted, true), Next::AwaitLevel);
-        let mut image = founded_at(SCHEMAS_LEVEL);
+        let mut image = founded();
         coordinator(&mut image);
         (0..4).for_each(|id| broker(&mut image, id));
         for (id, expected) in [(BrokerId(0), Next::Create), (BrokerId(1), Next::AwaitReports)] {
@@ -500,7 +529,7 @@ mod tests {
     /// A request that was noted then would create the topic after a cancellation, and prevent the next restore.
     #[test]
     fn a_restore_of_the_cluster_holds_back_the_topics_that_it_may_bring() {
-        let mut image = founded_at(BACKUP_LEVEL);
+        let mut image = founded();
         coordinator(&mut image);
         (0..3).for_each(|id| broker(&mut image, id));
         let restore = RestoreSpec {
@@ -557,6 +586,30 @@ mod tests {
     }
 
     #[test]
+    fn a_topic_grows_to_the_configured_factor_and_to_three_replicas_with_three_brokers() {
+        for (configured, auto_balance, expected) in
+            [(1, true, [1, 3, 3]), (1, false, [1, 1, 1]), (3, false, [2, 3, 3]), (5, true, [2, 3, 4])]
+        {
+            let mut config = ControllerConfig::new(thalweg_types::NodeId(1), Vec::new(), "x".into());
+            config.offsets_topic_replication_factor = configured;
+            config.auto_balance = auto_balance;
+            let topic = InternalTopic::offsets(&config);
+            let mut image = founded();
+            broker(&mut image, 0);
+            run(&mut image, create(InternalTopicSpec { replication_factor: 1, ..WANTED }, [1; 16], 2));
+            let factors = [1, 2, 3].map(|id| {
+                broker(&mut image, id);
+                for command in topic.resize(&image).commands() {
+                    run(&mut image, command);
+                }
+                assert!(topic.resize(&image).moves.is_empty());
+                image.topic(OFFSETS_TOPIC).unwrap().replication_factor()
+            });
+            assert_eq!(factors, expected, "configured: {configured}, auto_balance: {auto_balance}");
+        }
+    }
+
+    #[test]
     fn a_users_topic_is_left_alone() {
         let mut image = founded();
         broker(&mut image, 0);
@@ -569,15 +622,10 @@ mod tests {
 
     #[test]
     fn the_topic_of_transactions_is_created_when_somebody_needs_it() {
-        let config = ControllerConfig::new(thalweg_core::NodeId(1), Vec::new(), "x".into());
+        let config = ControllerConfig::new(thalweg_types::NodeId(1), Vec::new(), "x".into());
         let wanted = InternalTopic::transactions(&config).wanted;
-        let mut old = founded_at(TRANSACTIONS_LEVEL - 1);
-        coordinator(&mut old);
-        assert_eq!(next(&old, wanted, true), Next::AwaitLevel);
         let refusal = |image: &MetadataImage| wanted.refusal(next(image, wanted, true), image);
-        assert_eq!(refusal(&old).code, ErrorCode::IncompatibleFeatureLevel);
-
-        let mut image = founded_at(TRANSACTIONS_LEVEL);
+        let mut image = founded();
         assert_eq!(refusal(&image).code, ErrorCode::CoordinatorNotAvailable);
         coordinator(&mut image);
         broker(&mut image, 0);

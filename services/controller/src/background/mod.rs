@@ -1,5 +1,5 @@
-//! What only the leading controller does. Each duty consists of pure functions over the image and a loop that
-//! calls them. All duties start and end with the leadership.
+//! The background tasks of the leading controller. Each task consists of pure functions over the image and a loop
+//! that calls them. All tasks end with the leadership.
 
 mod addresses;
 mod balance;
@@ -7,10 +7,12 @@ mod fencing;
 pub mod internal_topics;
 mod preferred_leaders;
 mod purge_topics;
+mod slow_brokers;
 mod unreachable_leaders;
 mod unregister_coordinators;
 mod voter_health;
 
+use crate::balancer::Balancer;
 use crate::config::ControllerConfig;
 use crate::peers::Peers;
 use crate::process_kind::{Brokers, Coordinators};
@@ -18,41 +20,43 @@ use crate::producer_ids;
 use crate::quorum::Quorum;
 use crate::recovery::Recoveries;
 use crate::reports::Reports;
-use crate::service::Voters;
 use crate::service::features::founding_level;
+use crate::service::{Features, Voters};
 use crate::session_tracker::SessionTracker;
 use crate::sessions::SessionTimeouts;
+use data_encoding::HEXLOWER;
 use internal_topics::{InternalTopic, TopicsOnDemand};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use thalweg_core::ClusterId;
-use thalweg_core::metadata::Command;
-use thalweg_core::metadata::balance::BalanceLimits;
-use thalweg_core::metadata::command::InitCluster;
+use thalweg_metadata::Command;
+use thalweg_metadata::command::InitCluster;
 use thalweg_raft::RaftStatus;
 use thalweg_runtime::Shutdown;
+use thalweg_types::ClusterId;
 use tokio::sync::watch;
 
 /// Pause before a command that the group did not accept is proposed again.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// What the duties need.
-pub struct Duties {
+/// The background tasks of a controller, with their dependencies.
+pub struct BackgroundTasks {
     quorum: Quorum,
     peers: Arc<Peers>,
     brokers: SessionTracker<Brokers>,
     coordinators: SessionTracker<Coordinators>,
     reports: Reports,
+    balancer: Arc<Balancer>,
     voters: Voters,
+    features: Arc<Features>,
     recoveries: Recoveries,
     on_demand: TopicsOnDemand,
     config: ControllerConfig,
 }
 
-impl Duties {
-    /// The duties of this controller. They run whenever it leads.
+impl BackgroundTasks {
+    /// The background tasks of this controller. They run whenever it leads.
     #[allow(
         clippy::too_many_arguments,
         reason = "each is a different thing, and the only caller has them at hand"
@@ -63,12 +67,26 @@ impl Duties {
         brokers: SessionTracker<Brokers>,
         coordinators: SessionTracker<Coordinators>,
         reports: Reports,
+        balancer: Arc<Balancer>,
         voters: Voters,
+        features: Arc<Features>,
         recoveries: Recoveries,
         on_demand: TopicsOnDemand,
         config: ControllerConfig,
-    ) -> Duties {
-        Duties { quorum, peers, brokers, coordinators, reports, voters, recoveries, on_demand, config }
+    ) -> BackgroundTasks {
+        BackgroundTasks {
+            quorum,
+            peers,
+            brokers,
+            coordinators,
+            reports,
+            balancer,
+            voters,
+            features,
+            recoveries,
+            on_demand,
+            config,
+        }
     }
 
     /// Runs until the controller stops.
@@ -101,32 +119,37 @@ impl Duties {
             self.coordinators.clear();
             self.recoveries.clear();
             self.reports.clear();
+            self.balancer.clear();
         }
     }
 
     async fn lead(&self, had_leader: &AtomicBool) {
         self.found().await;
+        let grace = self.config.session_grace;
+        let brokers = SessionTimeouts { session: self.config.broker_session, grace };
+        let coordinators = SessionTimeouts { session: self.config.coordinator_session, grace };
+        // Fencing does not wait for the feature level: an old process blocks the raise until it is fenced.
+        tokio::join!(
+            fencing::run(&self.brokers, brokers),
+            fencing::run(&self.coordinators, coordinators),
+            self.run_at_serving_level(had_leader),
+        );
+    }
+
+    /// Raises the feature level to the one at which clients are served, and then runs the tasks that need it.
+    async fn run_at_serving_level(&self, had_leader: &AtomicBool) {
+        self.features.raise_to_serving_level().await;
         while !had_leader.load(Ordering::Relaxed) {
             match producer_ids::skip_after_start(&self.quorum).await {
                 Ok(()) => had_leader.store(true, Ordering::Relaxed),
                 Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
             }
         }
-        let grace = self.config.session_grace;
-        let brokers = SessionTimeouts { session: self.config.broker_session, grace };
-        let coordinators = SessionTimeouts { session: self.config.coordinator_session, grace };
         let offsets_topic = InternalTopic::offsets(&self.config);
         let may_have_old_data = self.config.cluster_id.is_some();
-        let limits = BalanceLimits {
-            max_moves: self.config.max_moves,
-            max_moves_per_broker: self.config.max_moves_per_broker,
-            automatic: self.config.auto_balance,
-            ..BalanceLimits::default()
-        };
         tokio::join!(
-            balance::run(&self.quorum, &self.reports, limits),
-            fencing::run(&self.brokers, brokers),
-            fencing::run(&self.coordinators, coordinators),
+            balance::run(&self.quorum, &self.reports, &self.balancer),
+            slow_brokers::run(&self.quorum, &self.reports, self.config.broker_session),
             unregister_coordinators::run(&self.quorum, self.config.coordinator_forget_after),
             purge_topics::run(&self.quorum, self.config.deleted_topic_retention),
             offsets_topic.run(&self.quorum, &self.recoveries, may_have_old_data),
@@ -149,7 +172,7 @@ impl Duties {
     /// id, that one stays.
     async fn found(&self) {
         while self.quorum.published().image().cluster_id().is_none() {
-            let drawn: String = rand::random::<[u8; 16]>().iter().map(|byte| format!("{byte:02x}")).collect();
+            let drawn = HEXLOWER.encode(&rand::random::<[u8; 16]>());
             let known = self.quorum.published().cluster_id().cloned();
             let cluster_id = known.or_else(|| self.config.cluster_id.clone());
             let cluster_id = cluster_id.unwrap_or_else(|| ClusterId(drawn.into()));

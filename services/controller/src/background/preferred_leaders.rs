@@ -4,15 +4,15 @@
 use crate::quorum::{ProposeResult, Quorum};
 use crate::reports::Reports;
 use std::time::Duration;
-use thalweg_core::metadata::balance::leader_imbalance;
-use thalweg_core::metadata::command::ElectLeaders;
-use thalweg_core::metadata::successors::{BrokerReports, is_preferred_worse};
-use thalweg_core::metadata::{Command, MetadataImage, Response};
+use thalweg_metadata::balance::leader_imbalance;
+use thalweg_metadata::command::ElectLeaders;
+use thalweg_metadata::successors::{BrokerReports, is_preferred_worse};
+use thalweg_metadata::{Command, MetadataImage, Response};
 
 /// Pause after a command that the group did not accept.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
-/// Checks every `interval` while this controller leads. Zero disables the duty.
+/// Checks every `interval` while this controller leads. Zero disables the task.
 pub async fn run(quorum: &Quorum, reports: &Reports, interval: Duration, percent: u32) {
     if interval.is_zero() {
         return std::future::pending().await;

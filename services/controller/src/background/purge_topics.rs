@@ -3,10 +3,10 @@
 use crate::quorum::Quorum;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use thalweg_core::metadata::Command;
-use thalweg_core::metadata::deleted::{Deletion, GracePeriod};
-use thalweg_core::{MetadataVersion, Timestamp};
+use thalweg_metadata::Command;
+use thalweg_metadata::deleted::{Deletion, GracePeriod};
 use thalweg_runtime::SystemClock;
+use thalweg_types::{MetadataVersion, Timestamp};
 use tokio::time::{Instant, sleep};
 
 /// The pause between two checks.

@@ -5,10 +5,9 @@ use crate::quorum::{ProposeResult, Quorum};
 use crate::reports::Reports;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use thalweg_core::BrokerId;
-use thalweg_core::metadata::features::HAND_OVER_LEVEL;
-use thalweg_core::metadata::successors::unreachable_leaders;
-use thalweg_core::metadata::{Command, Response};
+use thalweg_metadata::successors::unreachable_leaders;
+use thalweg_metadata::{Command, Response};
+use thalweg_types::BrokerId;
 
 /// Pause between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -22,9 +21,6 @@ pub async fn run(quorum: &Quorum, reports: &Reports) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let image = quorum.published().image();
-        if image.feature_level() < HAND_OVER_LEVEL {
-            continue;
-        }
         let commands = unreachable_leaders(&image, &reports.of(&image));
         found.retain(|leader, _| commands.iter().any(|command| command.broker.id == *leader));
         for command in commands {

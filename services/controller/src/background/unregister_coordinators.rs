@@ -5,9 +5,9 @@
 use crate::quorum::Quorum;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use thalweg_core::metadata::command::CoordinatorRef;
-use thalweg_core::metadata::{Command, MetadataImage};
-use thalweg_core::{CoordinatorEpoch, CoordinatorId};
+use thalweg_metadata::command::CoordinatorRef;
+use thalweg_metadata::{Command, MetadataImage};
+use thalweg_types::{CoordinatorEpoch, CoordinatorId};
 use tokio::time::{Instant, sleep_until};
 
 /// How often to check if the metadata does not change.
@@ -29,10 +29,6 @@ pub async fn run(quorum: &Quorum, after: Duration) {
         let now = Instant::now();
         for coordinator in due(&image, &mut fenced_since, after, now) {
             let command = Command::UnregisterCoordinator(coordinator);
-            // Below the feature level of this command, coordinators stay in the metadata.
-            if command.check_level(image.feature_level()).is_err() {
-                break;
-            }
             match quorum.propose(&command).await {
                 Ok(_) => {
                     tracing::info!(coordinator = %coordinator.id, "coordinator removed")
@@ -45,7 +41,7 @@ pub async fn run(quorum: &Quorum, after: Duration) {
         tokio::time::sleep(MIN_PAUSE).await;
         tokio::select! {
             ended = changed.changed() => if ended.is_err() {
-                // The Raft node has ended. This duty ends with the leadership.
+                // The Raft node has ended. This task ends with the leadership.
                 return std::future::pending().await;
             },
             () = sleep_until(now + CHECK_INTERVAL) => {}
@@ -78,10 +74,10 @@ fn due(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::metadata::command::{InitCluster, RegisterCoordinator};
-    use thalweg_core::metadata::image::FEATURE_LEVEL;
-    use thalweg_core::metadata::{Response, apply};
-    use thalweg_core::{ClusterId, MetadataVersion};
+    use thalweg_metadata::command::{InitCluster, RegisterCoordinator};
+    use thalweg_metadata::{Response, apply};
+    use thalweg_types::feature_level::FEATURE_LEVEL;
+    use thalweg_types::{ClusterId, MetadataVersion};
 
     fn run(image: &mut MetadataImage, command: Command) -> Response {
         let version = MetadataVersion(image.version().get() + 1);

@@ -6,11 +6,12 @@
 use super::{CHECK_INTERVAL, Recoveries};
 use crate::config::PROPOSE_TIMEOUT;
 use std::collections::BTreeMap;
-use thalweg_core::access::{AccessChange, AccessRestore, AccessStamp, MAX_ACCESS_CHANGES, SET_ASIDE_ACCESS};
-use thalweg_core::metadata::{Command, MetadataImage};
-use thalweg_core::{BrokerId, ErrorCode, MetadataVersion};
+use thalweg_metadata::access::{AccessRestore, AccessStamp, SET_ASIDE_ACCESS};
+use thalweg_metadata::{Command, MetadataImage};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as wire;
+use thalweg_types::access::{AccessChange, MAX_ACCESS_CHANGES};
+use thalweg_types::{BrokerId, ErrorCode, MetadataVersion};
 use tokio::time::{Instant, sleep};
 
 /// The newest copy that was reported.

@@ -1,17 +1,18 @@
 //! Decides what to recover from the brokers' reports. Pure functions.
 
-use super::report::{Report, SetAsideTopic};
+use super::report::{Report, SetAsideTopic, topic_id};
 use std::collections::{BTreeMap, BTreeSet};
-use thalweg_core::config::Overrides;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::command::{RecoveredPartition, RestoreTopic};
-use thalweg_core::metadata::recovery::{Choice, ElectionConditions, choose, has_enough_logs};
-use thalweg_core::metadata::shards::{
-    DELAYED_TOPIC, FIXED_SETTINGS, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, is_reserved,
-};
-use thalweg_core::metadata::{MetadataImage, PartitionImage};
-use thalweg_core::{BrokerId, ErrorCode, PartitionId, TopicId, TopicName, TopicPartition};
+use thalweg_metadata::command::{RecoveredPartition, RestoreTopic};
+use thalweg_metadata::recovery::{Choice, ElectionConditions, choose, has_enough_logs};
+use thalweg_metadata::shards::FIXED_SETTINGS;
+use thalweg_metadata::{MetadataImage, PartitionImage};
 use thalweg_proto::ApiError;
+use thalweg_proto::internal::v1::KnownPartition;
+use thalweg_types::config::Overrides;
+use thalweg_types::internal_topics::{
+    DELAYED_TOPIC, OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, is_reserved,
+};
+use thalweg_types::{BrokerId, ErrorCode, PartitionId, TopicId, TopicName, TopicPartition};
 
 /// A partition that waits, the broker that reports it, and the brokers that it waits for.
 pub type Waiting = (TopicPartition, BrokerId, Vec<BrokerId>);
@@ -65,6 +66,43 @@ pub fn choose_leaders(
         }
     }
     (elected, waiting)
+}
+
+/// Plans how topics get back the partitions that were added in a lost history.
+///
+/// A partition with a replica on an unknown broker is placed like the one before it. It then has no leader until
+/// its set-aside data is restored, like a partition that was moved to that broker.
+pub fn plan_added_partitions(image: &MetadataImage, added: &[KnownPartition]) -> Vec<RestoreTopic> {
+    let mut planned = Vec::new();
+    for of_topic in added.chunk_by(|one, other| one.topic_id == other.topic_id) {
+        let Some(topic) = topic_id(&of_topic[0].topic_id).ok().and_then(|id| image.topic_by_id(id)) else {
+            continue;
+        };
+        let mut replicas: Vec<_> =
+            topic.partitions.iter().map(|partition| partition.replicas.clone()).collect();
+        for partition in of_topic {
+            // Another broker may have reported it already.
+            if usize::try_from(partition.partition) != Ok(replicas.len()) {
+                continue;
+            }
+            let mut brokers: Vec<_> = partition.replicas.iter().copied().map(BrokerId).collect();
+            if brokers.iter().any(|id| image.broker(*id).is_none()) {
+                brokers = replicas.last().cloned().unwrap_or_default();
+            }
+            replicas.push(brokers);
+        }
+        if replicas.len() > topic.partitions.len() {
+            planned.push(RestoreTopic {
+                id: topic.id,
+                name: topic.name.clone(),
+                internal: topic.internal,
+                overrides: Overrides::clone(&topic.overrides),
+                replicas,
+                skip_producer_ids: 0,
+            });
+        }
+    }
+    planned
 }
 
 /// Plans how to restore a topic from the data that brokers have set aside.
@@ -174,10 +212,10 @@ fn keep_all(name: &TopicName) -> Overrides {
 mod tests {
     use super::*;
     use crate::recovery::report::SetAsidePartition;
-    use thalweg_core::metadata::command::{InitCluster, RegisterBroker};
-    use thalweg_core::metadata::image::FEATURE_LEVEL;
-    use thalweg_core::metadata::{Command, apply};
-    use thalweg_core::{ClusterId, MetadataVersion};
+    use thalweg_metadata::command::{InitCluster, Recovery, RegisterBroker};
+    use thalweg_metadata::{Command, apply};
+    use thalweg_types::feature_level::FEATURE_LEVEL;
+    use thalweg_types::{ClusterId, MetadataVersion};
 
     const ID: TopicId = TopicId([7; 16]);
 
@@ -252,6 +290,29 @@ mod tests {
             replicas(&plan_restore(&image(&[1, 2]), ID, &holders[..1], None, true).unwrap()),
             [[1, 2], [1, 2]]
         );
+    }
+
+    #[test]
+    fn added_partitions_return_once_and_only_on_known_brokers() {
+        let mut image = image(&[1, 2]);
+        let run = |image: &mut MetadataImage, topic: RestoreTopic| {
+            let version = MetadataVersion(image.version().get() + 1);
+            apply(image, version, &Command::Recovery(Recovery::Restore(topic))).unwrap();
+        };
+        let older = aside(5, &[(0, &[1]), (1, &[1])]);
+        let topic = plan_restore(&image, ID, &[(BrokerId(1), &older)], None, false).unwrap();
+        run(&mut image, topic);
+        let known = |partition, broker| KnownPartition {
+            topic_id: ID.0.to_vec().into(),
+            partition,
+            replicas: vec![broker],
+        };
+        let added = [known(1, 2), known(2, 2), known(3, 9)];
+
+        let planned = plan_added_partitions(&image, &added).remove(0);
+        assert_eq!(replicas(&planned), [[1], [1], [2], [2]]);
+        run(&mut image, planned);
+        assert!(plan_added_partitions(&image, &added).is_empty());
     }
 
     #[test]

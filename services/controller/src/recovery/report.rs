@@ -1,19 +1,19 @@
 //! Checks and decodes a broker's report about its data.
 
 use std::collections::{BTreeMap, HashMap};
-use thalweg_core::config::Overrides;
-use thalweg_core::metadata::command::BrokerRef;
-use thalweg_core::metadata::deleted::Deletion;
-use thalweg_core::metadata::limits::{
-    MAX_BROKERS, MAX_CONFIG_ENTRIES, MAX_PARTITIONS, MAX_PARTITIONS_PER_TOPIC, MAX_REPLICATION_FACTOR,
-};
-use thalweg_core::metadata::recovery::ReplicaState;
-use thalweg_core::metadata::{Command, MetadataImage};
-use thalweg_core::{
-    BrokerEpoch, BrokerId, LeaderEpoch, MetadataVersion, Offset, PartitionId, TopicId, TopicName,
-};
+use thalweg_metadata::command::BrokerRef;
+use thalweg_metadata::deleted::Deletion;
+use thalweg_metadata::recovery::ReplicaState;
+use thalweg_metadata::{Command, MetadataImage};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as wire;
+use thalweg_types::config::Overrides;
+use thalweg_types::limits::{
+    MAX_BROKERS, MAX_CONFIG_ENTRIES, MAX_PARTITIONS, MAX_PARTITIONS_PER_TOPIC, MAX_REPLICATION_FACTOR,
+};
+use thalweg_types::{
+    BrokerEpoch, BrokerId, LeaderEpoch, MetadataVersion, Offset, PartitionId, TopicId, TopicName,
+};
 
 /// Maximum length of a folder's path in bytes.
 const MAX_PATH_LEN: usize = 4_096;

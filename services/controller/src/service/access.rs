@@ -1,15 +1,14 @@
 //! Changes of access rules, roles and tokens.
 
 use crate::quorum::Quorum;
-use thalweg_core::access::{AccessChange, MAX_ACCESS_CHANGES};
-use thalweg_core::metadata::Command;
+use thalweg_metadata::Command;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as wire;
+use thalweg_types::access::{AccessChange, MAX_ACCESS_CHANGES};
 
 /// Applies all changes, or none.
 ///
-/// Errors: `INVALID_REQUEST`, `POLICY_VIOLATION` (too many rules, roles or tokens),
-/// `INCOMPATIBLE_FEATURE_LEVEL`.
+/// Errors: `INVALID_REQUEST`, `POLICY_VIOLATION` (too many rules, roles or tokens).
 pub async fn change(
     quorum: &Quorum,
     request: wire::ChangeAccessRequest,

@@ -1,11 +1,13 @@
 //! `thalweg.v1.AdminService` as brokers use it: the calls that change metadata. Brokers serve the other calls
 //! themselves.
 
+use crate::balancer::Balancer;
 use crate::config::ControllerConfig;
 use crate::quorum::Quorum;
 use crate::recovery::Recoveries;
 use crate::router::{Router, routed};
-use crate::service::brokers::Brokers;
+use crate::service::balancer::{self, InternalReplicas};
+use crate::service::brokers;
 use crate::service::coordinators;
 use crate::service::deleted_topics;
 use crate::service::features::Features;
@@ -13,11 +15,11 @@ use crate::service::partitions::Partitions;
 use crate::service::topics::Topics;
 use crate::service::voters::Voters;
 use std::sync::Arc;
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
 use thalweg_proto::v1;
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
 use thalweg_proto::v1::admin_service_server::AdminService;
+use thalweg_types::ErrorCode;
 use tonic::{Request, Response, Status};
 
 /// The gRPC service.
@@ -26,7 +28,8 @@ pub struct Admin {
     router: Router,
     topics: Topics,
     partitions: Partitions,
-    brokers: Brokers,
+    balancer: Arc<Balancer>,
+    internal_replicas: InternalReplicas,
     voters: Voters,
     features: Arc<Features>,
     recoveries: Recoveries,
@@ -40,14 +43,16 @@ impl Admin {
         membership: Voters,
         features: Arc<Features>,
         recoveries: Recoveries,
+        balancer: Arc<Balancer>,
         config: &ControllerConfig,
     ) -> Admin {
         Admin {
             quorum: quorum.clone(),
             router,
-            topics: Topics::new(quorum.clone(), config),
-            partitions: Partitions::new(quorum.clone(), recoveries.clone()),
-            brokers: Brokers::new(quorum),
+            topics: Topics::new(quorum.clone(), Arc::clone(&balancer), config),
+            partitions: Partitions::new(quorum, recoveries.clone(), Arc::clone(&balancer)),
+            balancer,
+            internal_replicas: InternalReplicas::of(config),
             voters: membership,
             features,
             recoveries,
@@ -157,22 +162,46 @@ impl AdminService for Admin {
         &self,
         request: Request<v1::ListReassignmentsRequest>,
     ) -> Answer<v1::ListReassignmentsResponse> {
-        // Any controller can answer: it first asks the leader for the current log index.
-        Ok(Response::new(self.partitions.reassignments(request.into_inner()).await?))
+        // Only the leader knows which moves make no progress.
+        routed!(self.router, request, AdminServiceClient::list_reassignments, |r| {
+            self.partitions.reassignments(r)
+        })
     }
 
     async fn drain_broker(
         &self,
         request: Request<v1::DrainBrokerRequest>,
     ) -> Answer<v1::DrainBrokerResponse> {
-        routed!(self.router, request, AdminServiceClient::drain_broker, |r| self.brokers.drain(r))
+        routed!(self.router, request, AdminServiceClient::drain_broker, |r| {
+            brokers::drain(&self.quorum, &self.balancer, r)
+        })
+    }
+
+    async fn describe_balancer(
+        &self,
+        request: Request<v1::DescribeBalancerRequest>,
+    ) -> Answer<v1::DescribeBalancerResponse> {
+        routed!(self.router, request, AdminServiceClient::describe_balancer, |r| {
+            balancer::describe(&self.quorum, &self.balancer, self.internal_replicas, r)
+        })
+    }
+
+    async fn alter_balancer(
+        &self,
+        request: Request<v1::AlterBalancerRequest>,
+    ) -> Answer<v1::AlterBalancerResponse> {
+        routed!(self.router, request, AdminServiceClient::alter_balancer, |r| {
+            balancer::alter(&self.quorum, &self.balancer, r)
+        })
     }
 
     async fn unregister_broker(
         &self,
         request: Request<v1::UnregisterBrokerRequest>,
     ) -> Answer<v1::UnregisterBrokerResponse> {
-        routed!(self.router, request, AdminServiceClient::unregister_broker, |r| self.brokers.unregister(r))
+        routed!(self.router, request, AdminServiceClient::unregister_broker, |r| {
+            crate::unregister::unregister(&self.quorum, r)
+        })
     }
 
     async fn unregister_coordinator(

@@ -2,16 +2,15 @@
 
 use super::{Features, unexpected};
 use crate::quorum::Quorum;
-use thalweg_core::metadata::command::{CoordinatorRef, RegisterCoordinator, RenewShardLease};
-use thalweg_core::metadata::image::Endpoint;
-use thalweg_core::metadata::{Command, Response as Applied};
-use thalweg_core::{
-    ClusterId, CoordinatorEpoch, CoordinatorId, ErrorCode, LeaseEpoch, PartitionId, TopicName, TopicPartition,
-};
-use thalweg_proto::ApiError;
+use thalweg_metadata::command::{CoordinatorRef, RegisterCoordinator, RenewShardLease};
+use thalweg_metadata::{Command, Response as Applied};
 use thalweg_proto::features::levels;
 use thalweg_proto::internal::v1 as wire;
-use thalweg_proto::v1;
+use thalweg_proto::{ApiError, v1};
+use thalweg_types::{
+    ClusterId, CoordinatorEpoch, CoordinatorId, Endpoint, ErrorCode, LeaseEpoch, PartitionId, TopicName,
+    TopicPartition,
+};
 
 /// Registers a coordinator. `cluster_id` is this cluster; the caller has checked that the coordinator belongs
 /// to it.
@@ -30,7 +29,7 @@ pub async fn register(
     let id = CoordinatorId(request.coordinator_id);
     let command = Command::RegisterCoordinator(RegisterCoordinator {
         id,
-        cluster_id: Some(cluster_id.clone()).filter(|_| !request.cluster_id.is_empty()),
+        cluster_id: (!request.cluster_id.is_empty()).then(|| cluster_id.clone()),
         incarnation,
         endpoint,
         rack: Some(request.rack).filter(|rack| !rack.is_empty()),

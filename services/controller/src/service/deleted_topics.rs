@@ -2,10 +2,11 @@
 
 use super::existing_name;
 use crate::quorum::Quorum;
-use thalweg_core::metadata::deleted::{DeletedTopic, Deletion};
-use thalweg_core::metadata::{Command, MetadataImage};
-use thalweg_core::{ErrorCode, TopicId};
-use thalweg_proto::{ApiError, convert, v1};
+use thalweg_controller_client::convert;
+use thalweg_metadata::deleted::{DeletedTopic, Deletion};
+use thalweg_metadata::{Command, MetadataImage};
+use thalweg_proto::{ApiError, v1};
+use thalweg_types::{ErrorCode, TopicId};
 
 /// Undeletes a topic. A request with an id can be repeated.
 pub async fn undelete(

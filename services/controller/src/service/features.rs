@@ -4,6 +4,7 @@
 //!   registration         ─▶ refused if the process does not support the level in force
 //!   heartbeat, RaftHello ─▶ stores the levels that the process supports; a new leader soon has all of them
 //!   upgrade              ─▶ once every process supports the level: propose the command that raises it
+//!   a new leader         ─▶ raises the level to MIN_SERVING_LEVEL once every running process supports it
 //! ```
 
 use crate::peers::Peers;
@@ -14,12 +15,11 @@ use crate::session_tracker::SessionTracker;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::metadata::features::{check_upgrade, finalize};
-use thalweg_core::metadata::image::FEATURE_LEVEL;
-use thalweg_core::metadata::{FeatureLevels, MetadataImage};
-use thalweg_core::{ErrorCode, NodeId};
-use thalweg_proto::ApiError;
-use thalweg_proto::v1;
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::features::{check_upgrade, finalize};
+use thalweg_proto::{ApiError, v1};
+use thalweg_types::feature_level::{FEATURE_LEVEL, FeatureLevels, MIN_SERVING_LEVEL};
+use thalweg_types::{ErrorCode, NodeId};
 use tokio::sync::{RwLock, RwLockReadGuard};
 use tokio::time::{Instant, sleep};
 
@@ -28,6 +28,8 @@ use tokio::time::{Instant, sleep};
 const HEARTBEAT_WAIT: Duration = Duration::from_secs(4);
 /// How often the processes are checked while waiting.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// Pause between two attempts of the automatic raise.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Maximum number of processes that an error message names.
 const MAX_NAMED: usize = 20;
 
@@ -145,6 +147,40 @@ impl Features {
         }
     }
 
+    /// Raises a lower level to [`MIN_SERVING_LEVEL`], as soon as every running process supports it.
+    ///
+    /// A process that is down does not block this raise. It may never return, or its successor may be waiting for
+    /// the level. If it returns with a version that is too old, it is refused.
+    pub async fn raise_to_serving_level(&self) {
+        let all_heard_at = Instant::now() + HEARTBEAT_WAIT;
+        let mut logged = None;
+        loop {
+            let image = self.quorum.published().image();
+            let level = image.feature_level();
+            if level >= MIN_SERVING_LEVEL {
+                return;
+            }
+            let has_waited = Instant::now() >= all_heard_at;
+            let blocker = self.processes(&image).find(|one| one.blocks_automatic_raise(level, has_waited));
+            let reason = match blocker {
+                Some(Support { levels: None, .. }) => None,
+                Some(old) => Some(format!("{old} is too old; upgrade it to 0.11 first, or stop it")),
+                None => match self.quorum.propose(&finalize(&image, MIN_SERVING_LEVEL)).await {
+                    Ok(_) => {
+                        tracing::info!(from = level, to = MIN_SERVING_LEVEL, "feature level raised");
+                        return;
+                    }
+                    Err(error) => Some(error.to_string()),
+                },
+            };
+            if let Some(reason) = reason.filter(|reason| logged.as_ref() != Some(reason)) {
+                tracing::warn!(level, needed = MIN_SERVING_LEVEL, %reason, "the feature level cannot be raised yet");
+                logged = Some(reason);
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
     fn processes(&self, image: &MetadataImage) -> impl Iterator<Item = Support> {
         let members: Vec<NodeId> = {
             let status = self.quorum.status();
@@ -210,6 +246,16 @@ pub fn founding_level(heard: impl Iterator<Item = FeatureLevels>) -> u16 {
 }
 
 impl Support {
+    /// Whether the process may be running in a cluster at `level` without support for [`MIN_SERVING_LEVEL`].
+    /// `has_waited`: each running process has had the time to report its levels.
+    fn blocks_automatic_raise(&self, level: u16, has_waited: bool) -> bool {
+        match self.levels {
+            _ if self.fenced => false,
+            Some(levels) => levels.contain(level) && !levels.contain(MIN_SERVING_LEVEL),
+            None => !has_waited,
+        }
+    }
+
     fn to_proto(self) -> v1::FeatureSupport {
         let (min, max) = self.levels.map_or((0, 0), |levels| (levels.min, levels.max));
         v1::FeatureSupport {
@@ -241,7 +287,7 @@ mod tests {
 
     #[test]
     fn only_incompatible_processes_block_an_upgrade() {
-        let old = Some(FeatureLevels::NOT_REPORTED);
+        let old = Some(FeatureLevels { min: 1, max: 1 });
         let new = Some(FeatureLevels { min: 1, max: 2 });
         let (controller, broker, coordinator) =
             (v1::ProcessKind::Controller, v1::ProcessKind::Broker, v1::ProcessKind::Coordinator);
@@ -268,9 +314,28 @@ mod tests {
     }
 
     #[test]
+    fn only_running_old_processes_block_the_automatic_raise() {
+        let up_to = |max| Some(FeatureLevels { min: 1, max });
+        for (levels, fenced, has_waited, blocks) in [
+            (up_to(MIN_SERVING_LEVEL), false, false, false),
+            (up_to(18), false, true, true),
+            (up_to(18), true, false, false),
+            // The cluster refuses this process already.
+            (up_to(6), false, false, false),
+            (None, false, false, true),
+            (None, false, true, false),
+            (None, true, false, false),
+        ] {
+            let support = Support { kind: v1::ProcessKind::Broker, id: 7, levels, fenced };
+            assert_eq!(support.blocks_automatic_raise(11, has_waited), blocks, "{support:?}, {has_waited}");
+        }
+    }
+
+    #[test]
     fn a_cluster_is_founded_at_the_highest_level_that_all_voters_support() {
         assert_eq!(founding_level(std::iter::empty()), FEATURE_LEVEL);
-        assert_eq!(founding_level([FeatureLevels::SUPPORTED, FeatureLevels::NOT_REPORTED].into_iter()), 1);
+        let previous = FeatureLevels { min: 1, max: MIN_SERVING_LEVEL };
+        assert_eq!(founding_level([FeatureLevels::SUPPORTED, previous].into_iter()), MIN_SERVING_LEVEL);
         assert_eq!(
             founding_level([FeatureLevels { min: 1, max: FEATURE_LEVEL + 1 }].into_iter()),
             FEATURE_LEVEL

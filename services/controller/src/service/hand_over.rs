@@ -3,13 +3,13 @@
 use super::unexpected;
 use crate::quorum::Quorum;
 use crate::reports::Reports;
-use thalweg_core::metadata::command::{BrokerRef, HandOver, HandOverPartitions, PartitionState, Refusal};
-use thalweg_core::metadata::limits::{MAX_PARTITION_CHANGES, MAX_REPLICATION_FACTOR};
-use thalweg_core::metadata::successors::{BrokerReports, successors};
-use thalweg_core::metadata::{Command, MetadataImage, Response};
-use thalweg_core::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionId, TopicId};
+use thalweg_metadata::command::{BrokerRef, HandOver, HandOverPartitions, PartitionState};
+use thalweg_metadata::successors::{BrokerReports, successors};
+use thalweg_metadata::{Command, MetadataImage, Response};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as wire;
+use thalweg_types::limits::{MAX_PARTITION_CHANGES, MAX_REPLICATION_FACTOR};
+use thalweg_types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionId, Refusal, TopicId};
 
 /// Finds replicas that could lead, and proposes the change. If no replica can take over a partition, no
 /// command is proposed for it. Its leader asks again.

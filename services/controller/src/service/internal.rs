@@ -1,9 +1,9 @@
 //! `thalweg.internal.v1.ControllerService`: the calls of brokers and coordinators.
 
 use super::{Features, access, coordinators, hand_over, unexpected};
+use crate::background::internal_topics::TopicsOnDemand;
 use crate::broker_heartbeats::BrokerHeartbeats;
 use crate::coordinator_heartbeats::CoordinatorHeartbeats;
-use crate::duties::internal_topics::TopicsOnDemand;
 use crate::quorum::{Quorum, no_leader};
 use crate::recovery::Recoveries;
 use crate::reports::Reports;
@@ -14,23 +14,21 @@ use crate::session_stream;
 use futures_util::stream::BoxStream;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::metadata::command::{
-    AllocateProducerIds, AlterPartitions, BrokerRef, IsrChange, RegisterBroker,
-};
-use thalweg_core::metadata::image::Endpoint;
-use thalweg_core::metadata::limits::MAX_KAFKA_ENDPOINTS;
-use thalweg_core::metadata::limits::{MAX_PARTITION_CHANGES, MAX_REPLICATION_FACTOR, PRODUCER_ID_BLOCK};
-use thalweg_core::metadata::{Command, Continuity, Response as Applied};
-use thalweg_core::{
-    BrokerEpoch, BrokerId, ClusterId, ErrorCode, LeaderEpoch, PartitionEpoch, PartitionId, TopicId,
-};
+use thalweg_controller_client::convert::position;
+use thalweg_metadata::command::{AllocateProducerIds, AlterPartitions, BrokerRef, IsrChange, RegisterBroker};
+use thalweg_metadata::{Command, Continuity, Response as Applied};
 use thalweg_proto::ApiError;
-use thalweg_proto::convert::position;
 use thalweg_proto::features::levels;
 use thalweg_proto::internal::v1 as wire;
 use thalweg_proto::internal::v1::controller_service_client::ControllerServiceClient;
 use thalweg_proto::internal::v1::controller_service_server::ControllerService;
 use thalweg_runtime::Shutdown;
+use thalweg_types::limits::{
+    MAX_KAFKA_ENDPOINTS, MAX_PARTITION_CHANGES, MAX_REPLICATION_FACTOR, PRODUCER_ID_BLOCK,
+};
+use thalweg_types::{
+    BrokerEpoch, BrokerId, ClusterId, Endpoint, ErrorCode, LeaderEpoch, PartitionEpoch, PartitionId, TopicId,
+};
 use tonic::{Request, Response, Status};
 
 /// How long to wait for the leader's list of silent voters. The rest of the answer does not depend on it.
@@ -91,8 +89,8 @@ impl Internal {
         Internal { may_have_old_data, ..self }
     }
 
-    /// What only the leading controller knows: the voters that do not answer it, and the last index of each member.
-    /// `None` if no leader answers in time.
+    /// What only the leading controller knows: the voters that do not answer it, the last index of each member, and
+    /// the balancer's obstacles. `None` if no leader answers in time.
     async fn leaders_view(
         &self,
         request: Request<wire::DescribeQuorumRequest>,
@@ -103,6 +101,7 @@ impl Internal {
                 Some(wire::DescribeQuorumResponse {
                     silent_voters: self.voters.known_silent().iter().map(|id| id.get()).collect(),
                     last_indexes: progress.iter().map(|member| (member.id.get(), member.matched)).collect(),
+                    balancer_obstacles: self.heartbeats.balancer().obstacles(),
                     ..Default::default()
                 })
             }
@@ -146,7 +145,7 @@ impl Internal {
         let (id, kafka_endpoints) = (BrokerId(request.broker_id), request.kafka_endpoints.iter());
         let command = Command::RegisterBroker(RegisterBroker {
             id,
-            cluster_id: Some(cluster_id.clone()).filter(|_| !request.cluster_id.is_empty()),
+            cluster_id: (!request.cluster_id.is_empty()).then(|| cluster_id.clone()),
             incarnation,
             endpoint: endpoint(&request.endpoint, "endpoint")?,
             internal_endpoint: endpoint(&request.internal_endpoint, "internal_endpoint")?,
@@ -431,7 +430,8 @@ impl ControllerService for Internal {
         self.router.check_cluster(&request)?;
         let asked = request.get_ref().clone();
         let of_leader = if asked.silent_voters { self.leaders_view(request).await } else { None };
-        let wire::DescribeQuorumResponse { silent_voters, last_indexes, .. } = of_leader.unwrap_or_default();
+        let wire::DescribeQuorumResponse { silent_voters, last_indexes, balancer_obstacles, .. } =
+            of_leader.unwrap_or_default();
         let image = match asked.current {
             true => Some(self.quorum.current_image().await?),
             false => None,
@@ -458,6 +458,7 @@ impl ControllerService for Internal {
             silent_voters,
             last_indexes,
             may_have_old_data: self.may_have_old_data,
+            balancer_obstacles,
         }))
     }
 }

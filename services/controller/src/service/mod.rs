@@ -2,6 +2,7 @@
 
 mod access;
 pub mod admin;
+mod balancer;
 mod brokers;
 mod coordinators;
 mod deleted_topics;
@@ -17,9 +18,9 @@ mod watch;
 pub use features::Features;
 pub use voters::Voters;
 
-use thalweg_core::{BrokerId, ErrorCode, MetadataVersion, TopicName};
 use thalweg_proto::ApiError;
 use thalweg_proto::v1;
+use thalweg_types::{BrokerId, ErrorCode, MetadataVersion, TopicName};
 
 /// Stores the version of a successful change in `version`. If the change failed: returns the error as the
 /// status of the call if the request has a single item, otherwise as a field of its result.

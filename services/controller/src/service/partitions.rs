@@ -1,15 +1,16 @@
 //! Elects leaders and moves partitions.
 
 use super::{broker_ids, check_count, existing_name, note, unexpected};
+use crate::balancer::{Balancer, Cause, Move, View};
 use crate::quorum::Quorum;
 use crate::recovery::Recoveries;
-use thalweg_core::metadata::balance::obstacle;
-use thalweg_core::metadata::command::{ElectLeaders, PartitionMove, ReassignPartitions};
-use thalweg_core::metadata::limits::{MAX_ELECTIONS, MAX_PARTITION_CHANGES, MAX_REPLICATION_FACTOR};
-use thalweg_core::metadata::{Command, Response as Applied};
-use thalweg_core::{MetadataVersion, PartitionId, TopicPartition};
-use thalweg_proto::ApiError;
-use thalweg_proto::v1;
+use std::sync::Arc;
+use thalweg_metadata::balance::{check_room, obstacle};
+use thalweg_metadata::command::{ElectLeaders, PartitionMove, ReassignPartitions};
+use thalweg_metadata::{Command, Response as Applied};
+use thalweg_proto::{ApiError, v1};
+use thalweg_types::limits::{MAX_ELECTIONS, MAX_PARTITION_CHANGES, MAX_REPLICATION_FACTOR};
+use thalweg_types::{BrokerId, ErrorCode, MetadataVersion, PartitionId, TopicIdPartition, TopicPartition};
 
 /// Maximum number of reassignments in one answer.
 const MAX_REASSIGNMENTS_TOLD: usize = 10_000;
@@ -18,12 +19,13 @@ const MAX_REASSIGNMENTS_TOLD: usize = 10_000;
 pub struct Partitions {
     quorum: Quorum,
     recoveries: Recoveries,
+    balancer: Arc<Balancer>,
 }
 
 impl Partitions {
     /// Changes the metadata of this group.
-    pub fn new(quorum: Quorum, recoveries: Recoveries) -> Partitions {
-        Partitions { quorum, recoveries }
+    pub fn new(quorum: Quorum, recoveries: Recoveries, balancer: Arc<Balancer>) -> Partitions {
+        Partitions { quorum, recoveries, balancer }
     }
 
     /// Elects leaders for partitions.
@@ -67,23 +69,26 @@ impl Partitions {
         &self,
         request: v1::ReassignPartitionsRequest,
     ) -> Result<v1::ReassignPartitionsResponse, ApiError> {
+        let _changing = self.balancer.lock_changes().await;
+        if request.add_replicas.is_some() {
+            return crate::add_replicas::add(&self.quorum, &self.balancer, request).await;
+        }
         check_count(request.reassignments.len(), MAX_PARTITION_CHANGES, "reassignments")?;
         let single = request.reassignments.len() == 1;
-        let (mut moves, mut outcomes) = (Vec::new(), Vec::new());
-        for one in &request.reassignments {
-            let parsed = partition_move(one);
-            outcomes.push(match parsed {
-                Ok(parsed) => {
-                    moves.push(parsed);
-                    None
-                }
-                Err(error) => Some(error),
-            });
-        }
-        let mut version = self.quorum.published().image().version();
+        let mut parsed: Vec<_> = request.reassignments.iter().map(partition_move).collect();
+        let (parsed, view) = self
+            .balancer
+            .with_view(move |view| {
+                refuse_without_room(&view, &mut parsed);
+                (parsed, view)
+            })
+            .await?;
+        let moves: Vec<PartitionMove> = parsed.iter().flatten().cloned().collect();
+        let outcomes: Vec<Option<ApiError>> = parsed.into_iter().map(Result::err).collect();
+        let mut version = view.image.version();
         let mut applied = Vec::new();
         if !moves.is_empty() {
-            let command = Command::ReassignPartitions(ReassignPartitions { moves });
+            let command = Command::ReassignPartitions(ReassignPartitions { moves: moves.clone() });
             let response = if request.validate_only {
                 self.quorum.validate(&command).await?
             } else {
@@ -91,8 +96,13 @@ impl Partitions {
                 version = applied_at;
                 response
             };
-            let Applied::Moves(moves) = response else { return Err(unexpected("a reassignment")) };
-            applied = moves;
+            let Applied::Moves(results) = response else { return Err(unexpected("a reassignment")) };
+            applied = results;
+        }
+        if !request.validate_only {
+            let accepted = moves.iter().zip(&applied).filter(|(_, result)| result.is_ok());
+            accepted.for_each(|(one, _)| self.note_manual(&view, one));
+            self.balancer.record_choices(|command| async move { self.quorum.propose(&command).await }).await;
         }
         let mut applied = applied.into_iter();
         let image = self.quorum.published().image();
@@ -113,7 +123,20 @@ impl Partitions {
             let obstacle = if error.is_none() { obstacle(&one).unwrap_or_default() } else { String::new() };
             results.push(v1::ReassignResult { topic: one.topic, partition: one.partition, error, obstacle });
         }
-        Ok(v1::ReassignPartitionsResponse { results, metadata_version })
+        Ok(v1::ReassignPartitionsResponse { results, metadata_version, extended_partitions: 0 })
+    }
+
+    /// Tells the balancer of a user's move or cancellation, so that the balancer does not undo it.
+    fn note_manual(&self, view: &View, one: &PartitionMove) {
+        let Some(topic) = view.image.topic(one.partition.topic.as_str()) else { return };
+        self.balancer
+            .note_assigned([TopicIdPartition { topic: topic.id, partition: one.partition.partition }]);
+        if let Some(to) = &one.replicas
+            && let Some((at, change)) =
+                Move::of(&view.image, &view.reports, &one.partition, to, Cause::Manual)
+        {
+            self.balancer.note_move(at, change);
+        }
     }
 
     /// Lists the running reassignments.
@@ -124,7 +147,7 @@ impl Partitions {
         let image = self.quorum.current_image().await?;
         let asked =
             |name: &str| request.topics.is_empty() || request.topics.iter().any(|topic| topic == name);
-        let ids = |brokers: &[thalweg_core::BrokerId]| brokers.iter().map(|id| id.get()).collect();
+        let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.get()).collect();
         let after = (request.after_topic.as_str(), request.after_partition);
         let reassignments: Vec<_> = image
             .topics()
@@ -141,13 +164,27 @@ impl Partitions {
                 removing_replicas: ids(&partition.removing),
                 log_bytes: None,
                 lag: None,
-                obstacle: obstacle(&image, partition).unwrap_or_default(),
+                obstacle: self.balancer.obstacle_of(&image, &TopicPartition::new(topic.name.clone(), index)),
             })
             .collect();
         Ok(v1::ListReassignmentsResponse {
             truncated: reassignments.len() == MAX_REASSIGNMENTS_TOLD,
             reassignments,
         })
+    }
+}
+
+/// Replaces each move that would fill a disk with an error.
+fn refuse_without_room(view: &View, parsed: &mut [Result<PartitionMove, ApiError>]) {
+    let moves: Vec<PartitionMove> = parsed.iter().flatten().cloned().collect();
+    let filled = check_room(&view.image, &view.loads, &moves, view.now);
+    for (one, broker) in parsed.iter_mut().filter(|one| one.is_ok()).zip(filled) {
+        if let Some(broker) = broker {
+            let message = format!(
+                "the partition would fill the disk of broker {broker}; choose another broker, or free space there"
+            );
+            *one = Err(ApiError::new(ErrorCode::PolicyViolation, message).with_field("replicas"));
+        }
     }
 }
 

@@ -1,8 +1,8 @@
 //! Passes on the brokers' changes of what is known about the object store, backups and mirrors.
 
 use crate::quorum::Quorum;
-use thalweg_core::metadata::Command;
-use thalweg_core::metadata::codec::decode_command;
+use thalweg_metadata::Command;
+use thalweg_metadata::codec::decode_command;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as wire;
 

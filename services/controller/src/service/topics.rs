@@ -1,24 +1,26 @@
 //! Creates, deletes and configures topics, and adds partitions.
 
 use super::{broker_ids, check_count, existing_name, note};
+use crate::balancer::Balancer;
 use crate::config::ControllerConfig;
 use crate::quorum::Quorum;
 use futures_util::stream::{self, StreamExt};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::config::expand_unit;
-use thalweg_core::metadata::command::{
+use thalweg_controller_client::convert;
+use thalweg_metadata::balancer_state::Shortage;
+use thalweg_metadata::command::{
     AlterTopicConfig, CreatePartitions, CreateTopic, DeleteTopic, PlacementSpec, TopicRef,
 };
-use thalweg_core::metadata::deleted::{Deletion, GracePeriod};
-use thalweg_core::metadata::features::UNDELETE_LEVEL;
-use thalweg_core::metadata::shards::is_reserved;
-use thalweg_core::metadata::{Command, MetadataImage, TopicImage};
-use thalweg_core::{BrokerId, ErrorCode, MetadataVersion, Timestamp, TopicId, TopicName};
+use thalweg_metadata::deleted::{Deletion, GracePeriod};
+use thalweg_metadata::{Command, MetadataImage, TopicImage};
+use thalweg_proto::ApiError;
 use thalweg_proto::v1::{self, ReplicaAssignment};
-use thalweg_proto::{ApiError, convert};
 use thalweg_runtime::SystemClock;
+use thalweg_types::config::expand_unit;
+use thalweg_types::internal_topics::is_reserved;
+use thalweg_types::{BrokerId, ErrorCode, MetadataVersion, Timestamp, TopicId, TopicIdPartition, TopicName};
 
 /// Maximum number of topics in one request.
 const MAX_TOPICS_PER_REQUEST: usize = 1_000;
@@ -28,6 +30,7 @@ const MAX_REQUEST_ID_LEN: usize = 64;
 /// Changes of topics. Runs on the leader.
 pub struct Topics {
     quorum: Quorum,
+    balancer: Arc<Balancer>,
     default_partitions: i32,
     default_replication_factor: Option<i32>,
     deleted_topic_retention: Duration,
@@ -35,9 +38,10 @@ pub struct Topics {
 
 impl Topics {
     /// Changes the metadata of this group.
-    pub fn new(quorum: Quorum, config: &ControllerConfig) -> Topics {
+    pub fn new(quorum: Quorum, balancer: Arc<Balancer>, config: &ControllerConfig) -> Topics {
         Topics {
             quorum,
+            balancer,
             default_partitions: config.default_partitions,
             default_replication_factor: config.default_replication_factor,
             deleted_topic_retention: config.deleted_topic_retention,
@@ -51,6 +55,7 @@ impl Topics {
     ) -> Result<v1::CreateTopicsResponse, ApiError> {
         check_count(request.topics.len(), MAX_TOPICS_PER_REQUEST, "topics")?;
         let single = request.topics.len() == 1;
+        let has_choices = request.topics.iter().any(|topic| !topic.assignments.is_empty());
         let (mut results, mut metadata_version) = (Vec::with_capacity(request.topics.len()), 0);
         // The commands are proposed in the given order and share their syncs.
         let create = |topic| self.create_one(topic, request.validate_only);
@@ -69,6 +74,9 @@ impl Topics {
                 replication_factor,
                 warnings,
             });
+        }
+        if has_choices {
+            self.record_choices().await;
         }
         Ok(v1::CreateTopicsResponse { results, metadata_version })
     }
@@ -138,7 +146,7 @@ impl Topics {
 
     fn delete_command(&self, name: TopicName, purge: bool) -> Command {
         let retention_ms = i64::try_from(self.deleted_topic_retention.as_millis()).unwrap_or(i64::MAX);
-        if purge || retention_ms == 0 || self.quorum.published().image().feature_level() < UNDELETE_LEVEL {
+        if purge || retention_ms == 0 {
             return Command::DeleteTopic(DeleteTopic { topic: TopicRef::Name(name) });
         }
         let start = Timestamp(SystemClock.now_millis());
@@ -158,6 +166,9 @@ impl Topics {
             seed: rand::random(),
         });
         let version = self.change(&command, request.validate_only).await?;
+        if assigned_partitions(&command).is_some() {
+            self.record_choices().await;
+        }
         Ok(v1::CreatePartitionsResponse {
             topic: self.topic(&request.topic),
             metadata_version: version.get(),
@@ -183,11 +194,32 @@ impl Topics {
 
     /// Proposes the command, or only validates it. Returns the metadata version that contains the change.
     async fn change(&self, command: &Command, validate_only: bool) -> Result<MetadataVersion, ApiError> {
+        let full = assigned_full_broker(&self.quorum.published().image(), command);
+        if let Some(broker) = full {
+            // Other errors come first, because a repeated request must find the topic that it has created.
+            self.quorum.validate(command).await?;
+            let message =
+                format!("broker {broker} has a full disk; choose another broker, or free space there");
+            return Err(ApiError::new(ErrorCode::PolicyViolation, message).with_field("assignments"));
+        }
         if validate_only {
             self.quorum.validate(command).await?;
             return Ok(self.quorum.published().image().version());
         }
-        Ok(self.quorum.propose(command).await?.0)
+        let (version, _) = self.quorum.propose(command).await?;
+        let image = self.quorum.published().image();
+        if let Some((name, replicas)) = assigned_partitions(command)
+            && let Some(topic) = image.topic(name.as_str())
+        {
+            let new = topic.partitions().skip(topic.partitions.len().saturating_sub(replicas.len()));
+            self.balancer
+                .note_assigned(new.map(|(partition, _)| TopicIdPartition { topic: topic.id, partition }));
+        }
+        Ok(version)
+    }
+
+    async fn record_choices(&self) {
+        self.balancer.record_choices(|command| async move { self.quorum.propose(&command).await }).await;
     }
 
     /// The metadata version, if this same request has already created the topic.
@@ -239,6 +271,24 @@ impl Topics {
             name,
         }))
     }
+}
+
+/// The topic, and the replicas of its new partitions, if the user has chosen them.
+fn assigned_partitions(command: &Command) -> Option<(&TopicName, &[Vec<BrokerId>])> {
+    match command {
+        Command::CreateTopic(CreateTopic { name, placement: PlacementSpec::Explicit(replicas), .. })
+        | Command::CreatePartitions(CreatePartitions { name, assignments: Some(replicas), .. }) => {
+            Some((name, replicas.as_slice()))
+        }
+        _ => None,
+    }
+}
+
+/// A broker with a full disk that the user has chosen for a new partition.
+fn assigned_full_broker(image: &MetadataImage, command: &Command) -> Option<BrokerId> {
+    let (_, replicas) = assigned_partitions(command)?;
+    let is_full = |id: &BrokerId| image.balancer().short_of_space.get(id) == Some(&Shortage::Full);
+    replicas.iter().flatten().copied().find(is_full)
 }
 
 /// Logs the oldest deleted topics if newer deletions have pushed them out of the metadata.

@@ -5,14 +5,14 @@ use crate::quorum::{Quorum, no_leader};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use std::time::Duration;
-use thalweg_core::metadata::{Continuity, Position, codec};
-use thalweg_core::{ErrorCode, MetadataVersion};
+use thalweg_metadata::{Continuity, Position, codec};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::{
     ImageCommand, ImageDelta, WatchImageResponse, watch_image_response::Update,
 };
 use thalweg_raft::RaftStatus;
 use thalweg_runtime::Shutdown;
+use thalweg_types::{ErrorCode, MetadataVersion};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tonic::Status;

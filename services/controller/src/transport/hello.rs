@@ -2,10 +2,10 @@
 //! same cluster.
 
 use std::collections::BTreeSet;
-use thalweg_core::metadata::FeatureLevels;
-use thalweg_core::{ClusterId, ErrorCode, NodeId};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::RaftHello;
+use thalweg_types::feature_level::FeatureLevels;
+use thalweg_types::{ClusterId, ErrorCode, NodeId};
 
 /// The founding voters in a controller's settings. Empty for a controller that joins.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -22,12 +22,11 @@ use peer_stream::PeerStream;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
-use thalweg_core::NodeId;
-use thalweg_core::backoff::Backoff;
-use thalweg_core::metadata::FeatureLevels;
-use thalweg_core::metadata::limits::MAX_CONTROLLERS;
 use thalweg_raft::{MessageClass, RaftHandle, Transport};
 use thalweg_runtime::Dialer;
+use thalweg_types::NodeId;
+use thalweg_types::backoff::Backoff;
+use thalweg_types::limits::MAX_CONTROLLERS;
 use tokio::runtime::Handle;
 
 /// Maximum size in bytes of one piece of a message.
@@ -72,13 +71,11 @@ impl Links {
         self.raft.get_or_init(|| raft);
     }
 
-    /// Whether a peer can decode the log. Above the first feature level, only peers that have reported their
-    /// levels can: a peer with an older version would skip unknown commands and end up with different
-    /// metadata. A peer reports its levels when it answers a heartbeat.
+    /// Whether a peer can decode the log. Once the cluster has a feature level, the peer must have reported that it
+    /// supports the level. A peer reports its levels when it responds to a heartbeat.
     fn can_read_log(&self, peer: NodeId) -> bool {
         let level = self.published.image().feature_level();
-        level <= FeatureLevels::NOT_REPORTED.max
-            || self.peers.levels(peer).is_some_and(|levels| levels.contain(level))
+        level == 0 || self.peers.levels(peer).is_some_and(|levels| levels.contain(level))
     }
 
     /// Stores the reason of a refusal. Returns whether it has changed.

@@ -8,13 +8,13 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
-use thalweg_core::metadata::FeatureLevels;
-use thalweg_core::{ErrorCode, NodeId};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::deliver_request::Kind;
 use thalweg_proto::internal::v1::raft_service_client::RaftServiceClient;
 use thalweg_proto::internal::v1::{DeliverRequest, FoundingVoter, MessageChunk, RaftHello};
 use thalweg_raft::MessageClass;
+use thalweg_types::feature_level::FeatureLevels;
+use thalweg_types::{ErrorCode, NodeId};
 use tokio::sync::mpsc;
 use tonic::Status;
 

@@ -5,13 +5,13 @@ use crate::peers::InboundStream;
 use bytes::{Bytes, BytesMut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use thalweg_core::{ErrorCode, NodeId};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::deliver_request::Kind;
 use thalweg_proto::internal::v1::raft_service_server::RaftService;
 use thalweg_proto::internal::v1::{DeliverRequest, DeliverResponse, MessageChunk, RaftHello};
 use thalweg_raft::MAX_MESSAGE_BYTES;
 use thalweg_runtime::Shutdown;
+use thalweg_types::{ErrorCode, NodeId};
 use tonic::{Request, Response, Status, Streaming};
 
 /// The gRPC service.

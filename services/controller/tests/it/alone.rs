@@ -4,15 +4,14 @@ use crate::group::{TEST_TIMEOUT, code};
 use std::path::Path;
 use std::time::Duration;
 use thalweg_controller::{Controller, ControllerConfig};
-use thalweg_core::metadata::{MetadataImage, apply, codec};
-use thalweg_core::{ErrorCode, MetadataVersion, NodeId};
-use thalweg_proto::ApiError;
+use thalweg_metadata::{MetadataImage, apply, codec};
 use thalweg_proto::internal::v1 as wire;
 use thalweg_proto::internal::v1::controller_service_client::ControllerServiceClient;
 use thalweg_proto::internal::v1::watch_image_response::Update;
-use thalweg_proto::v1;
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
+use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::Shutdown;
+use thalweg_types::{ErrorCode, MetadataVersion, NodeId};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 

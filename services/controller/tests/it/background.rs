@@ -1,10 +1,11 @@
-//! Tests of the leading controller's duties.
+//! Tests of the leading controller's background tasks.
 
+use crate::balancer::keep_reporting;
 use crate::group::{Group, until};
-use thalweg_core::BrokerId;
-use thalweg_core::metadata::{MetadataImage, PartitionImage};
+use thalweg_metadata::{MetadataImage, PartitionImage};
 use thalweg_proto::internal::v1 as wire;
 use thalweg_proto::v1;
+use thalweg_types::BrokerId;
 
 const ALL: [u64; 3] = [1, 2, 3];
 
@@ -66,7 +67,7 @@ fn quiet(config: &mut thalweg_controller::ControllerConfig) {
 async fn a_new_broker_gets_replicas_and_a_drained_one_loses_all() {
     let group = Group::start_tuned(&ALL, quiet).await;
     for broker in 0..3 {
-        group.register(1, broker).await;
+        keep_reporting(&group, broker, group.register(1, broker).await).await;
     }
     let topic = v1::NewTopic {
         name: "events".into(),
@@ -80,7 +81,7 @@ async fn a_new_broker_gets_replicas_and_a_drained_one_loses_all() {
     assert_eq!((0..3).map(|broker| held(&image, broker).0).collect::<Vec<_>>(), [8, 8, 8]);
 
     // No user requests this.
-    group.register(3, 3).await;
+    keep_reporting(&group, 3, group.register(3, 3).await).await;
     let image = settle(&group, "the new broker to have its share", |image| {
         let (replicas, leaders) = held(image, 3);
         replicas >= 5 && leaders >= 2
@@ -116,9 +117,9 @@ async fn reassignments_are_listed_cancelled_and_refused() {
             partition: 0,
             replicas: replicas.to_vec(),
         }],
-        validate_only: false,
+        ..Default::default()
     };
-    use thalweg_core::ErrorCode as E;
+    use thalweg_types::ErrorCode as E;
     for (request, expected) in [
         (ask("events", &[7]), E::UnknownBroker),
         (ask("nothing", &[1]), E::UnknownTopic),

@@ -3,12 +3,11 @@
 use crate::group::{Group, TEST_TIMEOUT, code, heartbeat, until};
 use std::time::Duration;
 use thalweg_controller::ControllerConfig;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
-use thalweg_core::{CoordinatorId, ErrorCode};
+use thalweg_metadata::MetadataImage;
 use thalweg_proto::internal::v1 as wire;
 use thalweg_proto::v1;
+use thalweg_types::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use thalweg_types::{CoordinatorId, ErrorCode};
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 

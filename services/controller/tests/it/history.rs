@@ -4,12 +4,12 @@ use crate::group::{Group, code, settled, until};
 use std::fs;
 use std::path::Path;
 use thalweg_controller::{Controller, ControllerSeams};
-use thalweg_core::metadata::{MetadataImage, PartitionImage};
-use thalweg_core::{BrokerId, ClusterId, ErrorCode};
+use thalweg_metadata::{MetadataImage, PartitionImage};
 use thalweg_proto::internal::v1 as wire;
 use thalweg_proto::internal::v1::watch_image_response::Update;
 use thalweg_proto::v1;
 use thalweg_runtime::Shutdown;
+use thalweg_types::{BrokerId, ClusterId, ErrorCode};
 
 const ALL: [u64; 3] = [1, 2, 3];
 
@@ -100,7 +100,7 @@ async fn after_a_restore_the_replica_with_the_longest_log_leads() {
     let outdated = wire::OutdatedMetadata {
         version: image.version().get(),
         parted_at: image.last_common_version(&known).get(),
-        configs: Vec::new(),
+        ..Default::default()
     };
     let told = wire::ReportDataRequest {
         broker_id: 1,

@@ -2,8 +2,9 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod alone;
+mod background;
+mod balancer;
 mod coordinators;
-mod duties;
 mod features;
 mod group;
 mod history;

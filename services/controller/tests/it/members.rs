@@ -2,8 +2,8 @@
 
 use crate::group::{Group, code, settled, until};
 use std::time::Duration;
-use thalweg_core::ErrorCode;
 use thalweg_proto::v1;
+use thalweg_types::ErrorCode;
 use tonic::{Code, Status};
 
 const ALL: [u64; 3] = [1, 2, 3];

@@ -2,12 +2,14 @@
 
 use crate::group::{TEST_TIMEOUT, until};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
-use thalweg_controller::{Controller, ControllerConfig, ControllerSeams, ControllerStore, MemDisk, Voter};
-use thalweg_core::NodeId;
+use thalweg_controller::{Controller, ControllerConfig, ControllerSeams, ControllerStore, Voter};
+use thalweg_memory_raft_store::MemDisk;
 use thalweg_proto::internal::v1 as wire;
 use thalweg_proto::internal::v1::controller_service_client::ControllerServiceClient;
 use thalweg_runtime::{Shutdown, blocking};
+use thalweg_types::NodeId;
 use tokio::net::TcpListener;
 
 const ALL: [u64; 3] = [1, 2, 3];
@@ -32,7 +34,7 @@ async fn a_group_on_one_thread_restarts_from_its_disks_in_memory() {
             let mut config = ControllerConfig::new(NodeId(id), voters.clone(), "/no/such/folder".into());
             config.raft_tick = Duration::from_millis(50);
             let mut seams = ControllerSeams::listening(listener).unwrap();
-            seams.store = ControllerStore::Memory(disks[&id].clone());
+            seams.store = ControllerStore::Custom(Arc::new(disks[&id].opener()));
             let shutdown = Shutdown::new();
             let controller = Controller::start_with(config, seams, shutdown.clone()).await.unwrap();
             controllers.push((controller, shutdown));

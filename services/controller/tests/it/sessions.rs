@@ -3,13 +3,13 @@
 use crate::group::{Group, TEST_TIMEOUT, code, heartbeat, until};
 use std::time::Duration;
 use thalweg_controller::ControllerConfig;
-use thalweg_core::metadata::PartitionImage;
-use thalweg_core::{BrokerId, ErrorCode};
+use thalweg_metadata::PartitionImage;
 use thalweg_proto::internal::v1::{
     BrokerHeartbeatRequest, BrokerReport, BrokerSessionRequest, BrokerSessionResponse, HandOverPartition,
     HandOverPartitionsRequest,
 };
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::{BrokerId, ErrorCode};
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 
@@ -218,7 +218,11 @@ async fn a_leader_that_cannot_write_is_replaced() {
         let (epoch, session) = &mut sessions[broker as usize];
         session.report(heartbeat(broker, *epoch), has_full_disk.clone()).await.unwrap();
     }
-    let version = group.image_in_the_end(leader).await.version();
+    let version = until("the full disks to be recorded", || async {
+        let image = group.image(leader).await.ok()?;
+        (image.balancer().short_of_space.len() == 2).then(|| image.version())
+    })
+    .await;
     assert_eq!(ask(0, 0).await, Some(ErrorCode::LeaderNotAvailable));
     assert_eq!(group.image_in_the_end(leader).await.version(), version, "that costs the Raft log nothing");
     let (epoch, session) = &mut sessions[2];

@@ -1,13 +1,13 @@
 //! Tests of controllers that do not belong to the same cluster.
 
 use crate::group::{Group, code, settled, until};
-use thalweg_core::ErrorCode;
 use thalweg_proto::internal::v1::deliver_request::Kind;
 use thalweg_proto::internal::v1::raft_service_client::RaftServiceClient;
 use thalweg_proto::internal::v1::{
     DeliverRequest, DescribeQuorumRequest, FoundingVoter, MessageChunk, RaftHello,
 };
 use thalweg_proto::v1;
+use thalweg_types::ErrorCode;
 use tonic::Status;
 
 const ALL: [u64; 3] = [1, 2, 3];
@@ -32,7 +32,7 @@ async fn unknown_callers_and_invalid_messages_are_refused() {
             founding_voters: voters.iter().map(voter).collect(),
             endpoint: "127.0.0.1:1".into(),
             min_feature_level: 1,
-            max_feature_level: thalweg_core::metadata::image::FEATURE_LEVEL.into(),
+            max_feature_level: thalweg_types::feature_level::FEATURE_LEVEL.into(),
         })
     };
     let good = || hello(&ours, 9, 1, &[]);

@@ -2,9 +2,9 @@
 
 use crate::group::{Group, code, heartbeat, until};
 use std::collections::BTreeSet;
-use thalweg_core::ErrorCode;
 use thalweg_proto::internal::v1 as wire;
 use thalweg_proto::v1;
+use thalweg_types::ErrorCode;
 use tonic::Code;
 
 const ALL: [u64; 3] = [1, 2, 3];

@@ -1,13 +1,14 @@
 //! Limits and timeouts of consumer groups.
 
-use crate::config_error::ConfigError;
+use super::ConfigError;
 use std::ops::RangeInclusive;
 use std::time::Duration;
-use thalweg_core::group::heartbeat::MAX_MEMBERS;
-use thalweg_core::group::records::{MAX_OFFSET_METADATA, MAX_VALUE_BYTES};
-use thalweg_core::group::timeouts::{
+use thalweg_group_rules::heartbeat::MAX_MEMBERS;
+use thalweg_group_rules::records::MAX_OFFSET_METADATA;
+use thalweg_types::group::timeouts::{
     DEFAULT_REBALANCE_TIMEOUT, DEFAULT_SESSION_TIMEOUT, REBALANCE_TIMEOUTS, SESSION_TIMEOUTS,
 };
+use thalweg_types::shard::MAX_VALUE_BYTES;
 
 /// More frequent heartbeats cost more than they are worth.
 const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
@@ -29,7 +30,7 @@ pub struct GroupConfig {
     /// Maximum number of producers whose last transaction a shard remembers, to refuse late requests. Beyond
     /// it, the oldest are forgotten before their day is over. Default 100,000.
     pub max_ended_transactions: usize,
-    /// Maximum number of held heartbeats in one shard. Further heartbeats are answered at once. Default
+    /// Maximum number of held heartbeats in one shard. Further heartbeats get their responses at once. Default
     /// 50,000.
     pub max_held: usize,
     /// Maximum number of offsets in one commit. Default 10,000.

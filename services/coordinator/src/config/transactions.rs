@@ -1,14 +1,14 @@
 //! Limits and timeouts of transactions.
 
-use crate::config_error::ConfigError;
+use super::ConfigError;
 use std::time::Duration;
 
 /// The longest timeout that a producer can ask for (`transaction.max.timeout.ms`).
-pub const MAX_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+const MAX_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// How long an unused transactional id is kept (`transactional.id.expiration.ms`).
-pub const ID_EXPIRATION: Duration = Duration::from_secs(7 * 24 * 3600);
+const ID_EXPIRATION: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The timeout of a producer that asks for none (`transaction.timeout.ms`).
-pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Limits and timeouts of transactions.
 #[derive(Debug, Clone, PartialEq, Eq)]

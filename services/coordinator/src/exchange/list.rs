@@ -7,9 +7,9 @@ use crate::reply_queue::Responder;
 use crate::serving::HostedShard;
 use crate::transactions::MAX_LISTED;
 use std::sync::Arc;
-use thalweg_core::{ErrorCode, PartitionId};
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::{ErrorCode, PartitionId};
 use tokio::time::Instant;
 
 /// A call for the lists of several shards.
@@ -32,7 +32,7 @@ impl Lists {
         self,
         node: &Arc<Node>,
         call: impl Fn() -> M::Call + Send + 'static,
-        (join, finish): Joined<T>,
+        (join, finish): ListMerger<T>,
     ) {
         let Lists { shards, of, until, mut responder } = self;
         if shards.len() > usize::try_from(of).unwrap_or(0) {
@@ -62,10 +62,10 @@ impl Lists {
 }
 
 /// How to join the replies of several shards: adds one reply, and makes the whole reply.
-type Joined<T> = (fn(&mut T, Reply) -> bool, fn(T) -> Reply);
+type ListMerger<T> = (fn(&mut T, Reply) -> bool, fn(T) -> Reply);
 
 /// Groups, ordered by id.
-pub(super) const GROUPS: Joined<Vec<v1::ListedGroup>> = (
+pub(super) const GROUPS: ListMerger<Vec<v1::ListedGroup>> = (
     |all, reply| {
         let Reply::ListGroups(response) = reply else { return false };
         all.extend(response.groups);
@@ -78,7 +78,7 @@ pub(super) const GROUPS: Joined<Vec<v1::ListedGroup>> = (
 );
 
 /// Transactional ids, ordered by id. At most [`MAX_LISTED`].
-pub(super) const TRANSACTIONS: Joined<Vec<v1::TransactionListing>> = (
+pub(super) const TRANSACTIONS: ListMerger<Vec<v1::TransactionListing>> = (
     |all, reply| {
         let Reply::ListTransactions(response) = reply else { return false };
         all.extend(response.transactions);

@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// The gRPC server of the coordinator's port, with health and reflection.
 pub fn server(node: &Arc<Node>) -> Result<GrpcServer, BuildError> {
-    let service = CoordinatorServiceServer::new(Exchange { node: Arc::clone(node) })
+    let service = CoordinatorServiceServer::new(ExchangeService { node: Arc::clone(node) })
         .max_decoding_message_size(node.config.limits.max_request_bytes);
     GrpcServer::builder("coordinator")
         .config(node.config.server.clone())
@@ -26,12 +26,12 @@ pub fn server(node: &Arc<Node>) -> Result<GrpcServer, BuildError> {
         .build()
 }
 
-struct Exchange {
+struct ExchangeService {
     node: Arc<Node>,
 }
 
 #[tonic::async_trait]
-impl CoordinatorService for Exchange {
+impl CoordinatorService for ExchangeService {
     type ExchangeStream = Pin<Box<dyn Stream<Item = Result<internal::ExchangeResponse, Status>> + Send>>;
 
     async fn exchange(

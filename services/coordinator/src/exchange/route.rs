@@ -1,29 +1,30 @@
 //! Sends each call to the shard of its group or transactional id.
 
 use super::list::{GROUPS, Lists, TRANSACTIONS};
+use crate::config::TransactionConfig;
 use crate::lag;
 use crate::mailboxes::{Call, Message};
 use crate::node::Node;
-use crate::queues;
 use crate::reply_queue::{ReplyQueue, Responder};
 use crate::schemas::SchemaLog;
 use crate::serving::{Groups, HostedShard, not_coordinator};
 use crate::shard::{ClientOfCall, Rules, ShardCall, ShardId};
-use crate::transactions::{IdCall, TransactionCall, TransactionConfig, TransactionShard};
+use crate::transactions::{IdCall, TransactionCall, TransactionShard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::access::Reader;
-use thalweg_core::group::{GroupId, OFFSETS_TOPIC, shard_of};
-use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
-use thalweg_core::transaction::TransactionalId;
-use thalweg_core::{ErrorCode, PartitionId, TopicName, TopicPartition};
 use thalweg_proto::access::principal;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call as WireCall;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::Reader;
+use thalweg_types::group::GroupId;
+use thalweg_types::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use thalweg_types::shard::shard_of;
+use thalweg_types::transaction::TransactionalId;
+use thalweg_types::{ErrorCode, PartitionId, TopicName, TopicPartition};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
@@ -219,6 +220,9 @@ fn parse_call(
         WireCall::DeleteOffsets(request) => {
             about_offsets((group(&request.group_id, "group_id")?, ShardCall::DeleteOffsets(request)))
         }
+        WireCall::ConfigureGroup(request) => {
+            (group(&request.group_id, "group_id")?, ShardCall::ConfigureGroup(request))
+        }
         WireCall::ListGroups(request) => {
             let shards = request.shards.into_iter().map(PartitionId).collect();
             return Ok(ParsedCall::ListGroups(shards, request.request.unwrap_or_default()));
@@ -309,7 +313,7 @@ fn complete_description(node: &Arc<Node>, responder: Responder) -> Responder {
             Ok(Reply::Queue(mut reply)) => {
                 if let Some(queue) = &mut reply.description {
                     queue.coordinator_id = node.config.node_id.get();
-                    queues::lag::complete(&node.lag, queue.partitions.iter_mut(), since).await;
+                    lag::queues::complete(&node.lag, queue.partitions.iter_mut(), since).await;
                 }
                 Ok(Reply::Queue(reply))
             }

@@ -30,7 +30,8 @@ where
     S: Stream<Item = Result<internal::ExchangeRequest, Status>> + Send + Unpin + 'static,
 {
     let (queue, history) = Default::default();
-    let state = Exchange { node, inbound, queue, history, waiting: None, end: None, is_disconnected: false };
+    let state =
+        ExchangeState { node, inbound, queue, history, waiting: None, end: None, is_disconnected: false };
     stream::unfold(state, |mut state| async move {
         let message = state.next().await?;
         Some((message, state))
@@ -43,20 +44,20 @@ struct WaitingMessage {
     charge: BoxFuture<'static, Option<OwnedSemaphorePermit>>,
 }
 
-struct Exchange<S> {
+struct ExchangeState<S> {
     node: Arc<Node>,
     inbound: S,
     queue: Arc<ReplyQueue>,
     history: BatchHistory,
     waiting: Option<WaitingMessage>,
-    // If set, no more calls are read, and the stream ends with this result once all calls are answered.
+    // If set, no more calls are read, and the stream ends with this result once all calls have their responses.
     // `Some(None)`: the stream has ended.
     end: Option<Option<Result<(), Status>>>,
-    // The broker no longer reads replies, so open calls need no answer.
+    // The broker no longer reads replies, so open calls need no response.
     is_disconnected: bool,
 }
 
-impl<S> Exchange<S>
+impl<S> ExchangeState<S>
 where
     S: Stream<Item = Result<internal::ExchangeRequest, Status>> + Send + Unpin,
 {
@@ -80,7 +81,7 @@ where
                 () = self.queue.wait() => self.history.yield_if_busy().await,
                 () = self.node.shutdown.triggered(), if self.end.is_none() => {
                     let message = "the coordinator is stopping; its shards go to others";
-                    let error = ApiError::new(thalweg_core::ErrorCode::ShuttingDown, message);
+                    let error = ApiError::new(thalweg_types::ErrorCode::ShuttingDown, message);
                     self.end = Some(Some(Err(error.to_status())));
                 }
                 charge = permits_of(&mut self.waiting) => self.dispatch_waiting(charge),
@@ -142,7 +143,7 @@ async fn permits_of(waiting: &mut Option<WaitingMessage>) -> Option<OwnedSemapho
     }
 }
 
-impl<S> Drop for Exchange<S> {
+impl<S> Drop for ExchangeState<S> {
     fn drop(&mut self) {
         // Cancel the open calls: nobody waits for them.
         let mut gone: BTreeMap<_, Vec<_>> = BTreeMap::new();

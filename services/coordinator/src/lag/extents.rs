@@ -9,15 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::{Offset, TopicPartition};
 use thalweg_proto::v1;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
+use thalweg_types::{Offset, TopicPartition};
 use tokio::time::Instant;
 use tonic::Request;
 
 /// How long the positions of a partition stay in the cache.
 const CACHE_TIME: Duration = Duration::from_secs(1);
-/// Timeout for a leader's answer. A group is described without the partitions whose leader does not answer.
+/// Timeout for a leader's response. A group is described without the partitions whose leader does not respond.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of leaders that are asked at the same time.
 const MAX_LEADERS_AT_ONCE: usize = 8;
@@ -39,11 +39,12 @@ impl Lag {
     }
 
     /// The time between two measurements.
-    pub(super) fn interval(&self) -> Duration {
+    pub fn interval(&self) -> Duration {
         self.interval
     }
 
-    pub(super) fn set_snapshot(&self, snapshot: LagSnapshot) {
+    /// Replaces the last measured lag.
+    pub fn set_snapshot(&self, snapshot: LagSnapshot) {
         *self.snapshot.lock() = Arc::new(snapshot);
     }
 
@@ -53,16 +54,13 @@ impl Lag {
     }
 
     /// All partitions of the topics to which these partitions belong, in order.
-    pub(super) fn whole_topics<'a>(
-        &self,
-        some: impl Iterator<Item = &'a TopicPartition>,
-    ) -> Vec<TopicPartition> {
+    pub fn whole_topics<'a>(&self, some: impl Iterator<Item = &'a TopicPartition>) -> Vec<TopicPartition> {
         let topics = BTreeSet::from_iter(some.map(|at| &at.topic));
         topics.into_iter().flat_map(|topic| self.leaders.partitions_of(topic)).collect()
     }
 
     /// Start and end offsets of partitions, no older than `since`. Omits partitions whose leader does not
-    /// answer.
+    /// response.
     pub async fn extents(
         &self,
         wanted: Vec<TopicPartition>,
@@ -122,8 +120,8 @@ impl Lag {
         });
         request.set_timeout(LEADER_TIMEOUT);
         let mut client = ConsumerServiceClient::new(channel);
-        let answer = match tokio::time::timeout(LEADER_TIMEOUT, client.list_offsets(request)).await {
-            Ok(Ok(answer)) => answer.into_inner(),
+        let response = match tokio::time::timeout(LEADER_TIMEOUT, client.list_offsets(request)).await {
+            Ok(Ok(response)) => response.into_inner(),
             Ok(Err(status)) => {
                 tracing::debug!(broker = %leader.id, status = status.message(), "could not get the log ends");
                 return Vec::new();
@@ -131,12 +129,11 @@ impl Lag {
             Err(_) => return Vec::new(),
         };
         // The results are in the order of the request.
-        let told = wanted.into_iter().zip(answer.results);
+        let told = wanted.into_iter().zip(response.results);
         told.filter(|(_, result)| result.error.is_none() && result.offset >= 0)
-            .map(|(at, result)| {
-                // Brokers with an older version do not tell the start offset.
-                let start = Offset(result.log_start_offset.unwrap_or(0));
-                (at, Extent { start, end: Offset(result.offset) })
+            .filter_map(|(at, result)| {
+                let start = Offset(result.log_start_offset?);
+                Some((at, Extent { start, end: Offset(result.offset) }))
             })
             .collect()
     }

@@ -1,11 +1,11 @@
-//! The lag of all groups at one point in time. If a leader does not answer, the last known lag is kept for a
+//! The lag of all groups at one point in time. If a leader does not respond, the last known lag is kept for a
 //! while.
 
-use crate::queues::lag::QueueFigures;
+use super::QueueStatistics;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use thalweg_core::group::{GroupId, total_lag};
-use thalweg_core::{Offset, Timestamp, TopicName, TopicPartition};
+use thalweg_types::group::{GroupId, total_lag};
+use thalweg_types::{Offset, Timestamp, TopicName, TopicPartition};
 
 /// How long a lag stays valid if it cannot be measured again. Longer than an election of a new partition
 /// leader, and short enough that nobody acts on an outdated value.
@@ -23,7 +23,7 @@ pub struct LagSnapshot {
     /// The partitions that are not known to be empty, of all topics in `partitions`, in order.
     pub with_records: Vec<TopicPartition>,
     /// The queues.
-    pub queues: Vec<QueueFigures>,
+    pub queues: Vec<QueueStatistics>,
 }
 
 /// The size of one group.
@@ -64,7 +64,7 @@ pub struct Extent {
 pub struct KnownLag {
     /// The records between the committed offset and the high watermark that are not deleted.
     pub records: i64,
-    /// When the partition's leader answered, as time since the start of the coordinator.
+    /// When the partition's leader responded, as time since the start of the coordinator.
     pub learnt_at: Duration,
 }
 
@@ -85,7 +85,7 @@ impl LagSnapshot {
     }
 
     /// The lag in each topic, for the `partitions` of one group. A sum that lacks a partition whose leader does not
-    /// answer would be too small, and an autoscaler could remove members because of it.
+    /// response would be too small, and an autoscaler could remove members because of it.
     pub(crate) fn by_topic<'a>(
         &self,
         partitions: &'a [PartitionLag],
@@ -101,10 +101,10 @@ impl LagSnapshot {
         partitions.chunk_by(|one, other| one.at.topic == other.at.topic).map(of_topic).collect()
     }
 
-    /// Calculates the lag from the leaders' answers. For partitions without an answer, keeps the lag of
+    /// Calculates the lag from the leaders' responses. For partitions without a response, keeps the lag of
     /// `before`. It would be wrong to calculate with the old high watermark: the lag would shrink with each
     /// commit, even if more records were written.
-    pub(super) fn learn(
+    pub(crate) fn learn(
         &mut self,
         extents: &BTreeMap<TopicPartition, Extent>,
         before: &LagSnapshot,
@@ -135,7 +135,7 @@ impl Extent {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::{PartitionId, TopicName};
+    use thalweg_types::{PartitionId, TopicName};
 
     #[test]
     fn deleted_records_do_not_count_as_unread() {
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lag_stays_for_a_while_if_the_leader_does_not_answer() {
+    fn the_lag_stays_for_a_while_if_the_leader_does_not_respond() {
         let at = TopicPartition::new(TopicName::new("t").unwrap(), PartitionId(0));
         let look = |committed: i64, end: Option<i64>, before: &LagSnapshot, now: Duration| {
             let group = GroupId::new("g").unwrap();

@@ -1,19 +1,19 @@
-//! Decides which markers go to which broker, and when. Pure: time, metadata and answers are arguments.
+//! Decides which markers go to which broker, and when. Pure: time, metadata and responses are arguments.
 
-use super::{MarkerOrder, to_message};
-use crate::transactions::Marked;
+use crate::transactions::{Marked, MarkerOrder, to_message};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
-use thalweg_core::backoff::doubled;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::transaction::{ProducerIdentity, TransactionalId};
-use thalweg_core::{BrokerId, ErrorCode, LeaseEpoch, MetadataVersion, PartitionId, TopicPartition};
+use thalweg_metadata::MetadataImage;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::v1;
+use thalweg_transaction_rules::ProducerIdentity;
+use thalweg_types::backoff::doubled;
+use thalweg_types::transaction::TransactionalId;
+use thalweg_types::{BrokerId, ErrorCode, LeaseEpoch, MetadataVersion, PartitionId, TopicPartition};
 
 /// Maximum number of partitions in one request; a limit of the API.
 pub const MAX_PARTITIONS: usize = 10_000;
-/// Maximum number of unanswered requests to one broker, with markers that are sent for the first time.
+/// Maximum number of pending requests to one broker, with markers that are sent for the first time.
 const MAX_FIRST: usize = 16;
 /// The same for markers that are repeated. They have their own requests: a partition that cannot take its
 /// marker does not delay others.
@@ -35,12 +35,12 @@ pub struct Pauses {
 #[derive(Debug)]
 pub struct MarkerQueues {
     pauses: Pauses,
-    orders: HashMap<u64, Order>,
+    orders: HashMap<u64, PendingOrder>,
     /// The number of each transactional id's newest order.
     newest: HashMap<TransactionalId, u64>,
     next_order: u64,
     markers: BTreeMap<Key, MarkerDelivery>,
-    queues: BTreeMap<BrokerId, Queue>,
+    queues: BTreeMap<BrokerId, BrokerQueue>,
     paused: BTreeSet<(Duration, Key)>,
     requests: HashMap<u64, Sent>,
     next_request: u64,
@@ -50,12 +50,12 @@ pub struct MarkerQueues {
     last_check: VersionCheck,
 }
 
-/// A request for the version of the controllers' metadata. Its answer applies to the orders below this number.
+/// A request for the version of the controllers' metadata. Its response applies to the orders below this number.
 #[derive(Debug, Clone, Copy)]
 pub struct VersionCheck(u64);
 
 #[derive(Debug)]
-struct Order {
+struct PendingOrder {
     order: MarkerOrder,
     /// The number of partitions without their marker.
     left: usize,
@@ -81,7 +81,7 @@ enum Stage {
 
 /// The markers for one broker.
 #[derive(Debug, Default)]
-struct Queue {
+struct BrokerQueue {
     first: ReadyMarkers,
     repeated: ReadyMarkers,
 }
@@ -92,7 +92,7 @@ struct ReadyMarkers {
     requests: usize,
 }
 
-impl Queue {
+impl BrokerQueue {
     fn markers(&mut self, failures: u32) -> &mut ReadyMarkers {
         if failures == 0 { &mut self.first } else { &mut self.repeated }
     }
@@ -108,7 +108,7 @@ struct Sent {
 /// A request to one broker.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MarkerRequest {
-    /// Its number. Pass it to [`MarkerQueues::answered`].
+    /// Its number. Pass it to [`MarkerQueues::handle_response`].
     pub number: u64,
     /// The broker.
     pub leader: BrokerId,
@@ -151,7 +151,7 @@ impl MarkerQueues {
         self.drop_earlier(&order);
         self.newest.insert(order.id.clone(), number);
         let partitions = order.partitions.clone();
-        self.orders.insert(number, Order { left: partitions.len(), order });
+        self.orders.insert(number, PendingOrder { left: partitions.len(), order });
         let mut receipts = Vec::new();
         for at in partitions {
             let key = (number, at);
@@ -166,7 +166,7 @@ impl MarkerQueues {
     /// or the shard would not have decided another one.
     fn drop_earlier(&mut self, new: &MarkerOrder) {
         let Some(&number) = self.newest.get(&new.id) else { return };
-        let Some(Order { order, .. }) = self.orders.get(&number) else { return };
+        let Some(PendingOrder { order, .. }) = self.orders.get(&number) else { return };
         let is_same_owner = order.shard == new.shard && order.lease == new.lease;
         if is_same_owner && order.marker != new.marker {
             for at in order.partitions.clone() {
@@ -204,7 +204,8 @@ impl MarkerQueues {
         image: &MetadataImage,
         now: Duration,
     ) -> Vec<Receipt> {
-        for (_, Order { order, .. }) in self.orders.iter_mut().filter(|(number, _)| **number < check.0) {
+        for (_, PendingOrder { order, .. }) in self.orders.iter_mut().filter(|(number, _)| **number < check.0)
+        {
             order.metadata_version = order.metadata_version.min(current);
         }
         self.image_changed(image, now)
@@ -333,12 +334,12 @@ impl MarkerQueues {
         requests
     }
 
-    /// Takes the answer to a request: one result for each partition, in order. `Err`: the broker gave no
-    /// answer, so it may or may not have written the markers.
-    pub fn answered(
+    /// Takes the response to a request: one result for each partition, in order. `Err`: the broker gave no
+    /// response, so it may or may not have written the markers.
+    pub fn handle_response(
         &mut self,
         number: u64,
-        answer: Result<Vec<Option<ErrorCode>>, ErrorCode>,
+        response: Result<Vec<Option<ErrorCode>>, ErrorCode>,
         now: Duration,
     ) -> Vec<Receipt> {
         let Some(Sent { leader, is_repeated, keys }) = self.requests.remove(&number) else {
@@ -348,7 +349,7 @@ impl MarkerQueues {
             let markers = if is_repeated { &mut queue.repeated } else { &mut queue.first };
             markers.requests -= 1;
         }
-        let results = match answer {
+        let results = match response {
             Ok(results) if results.len() == keys.len() => results,
             Ok(_) => vec![Some(ErrorCode::Internal); keys.len()],
             Err(code) => vec![Some(code); keys.len()],
@@ -376,7 +377,7 @@ impl MarkerQueues {
 }
 
 /// The message with these markers, in the same order.
-fn request(keys: &[Key], orders: &HashMap<u64, Order>) -> internal::WriteMarkersRequest {
+fn request(keys: &[Key], orders: &HashMap<u64, PendingOrder>) -> internal::WriteMarkersRequest {
     let mut markers: Vec<internal::TransactionMarker> = Vec::new();
     let mut last = None;
     for (number, at) in keys {

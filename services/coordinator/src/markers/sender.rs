@@ -1,21 +1,21 @@
 //! Sends the markers to the brokers.
 
-use super::{MarkerOrder, MarkerQueues, MarkerRequest, Pauses, Receipt};
+use super::{MarkerQueues, MarkerRequest, Pauses, Receipt};
 use crate::leaders::{ChannelUse, Leader};
 use crate::mailboxes::Message;
 use crate::node::Node;
-use crate::transactions::TransactionCall;
+use crate::transactions::{MarkerOrder, TransactionCall};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_client::controllers::{Controllers, Repeat, timed};
-use thalweg_core::{BrokerId, ErrorCode, MetadataVersion, PartitionId};
+use thalweg_controller_client::{Controllers, Repeat, timed};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::DescribeQuorumRequest;
 use thalweg_proto::internal::v1::transaction_marker_service_client::TransactionMarkerServiceClient;
 use thalweg_runtime::BatchHistory;
+use thalweg_types::{BrokerId, ErrorCode, MetadataVersion, PartitionId};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::Request;
@@ -23,20 +23,22 @@ use tonic::Request;
 /// Number of orders that are taken at once.
 const MAX_ORDERS_AT_ONCE: usize = 1024;
 
-/// The number of a request, and its answer.
-type Answer = (u64, Result<Vec<Option<ErrorCode>>, ErrorCode>);
+/// The number of a request, and its response.
+type MarkerResponse = (u64, Result<Vec<Option<ErrorCode>>, ErrorCode>);
 
 /// Sends the markers of all shards until the shutdown.
 pub async fn run(node: Arc<Node>, mut orders: mpsc::UnboundedReceiver<MarkerOrder>) {
     let intervals = &node.config.intervals;
     let mut queues = MarkerQueues::new(Pauses { first: intervals.retry_first, most: intervals.retry_most });
     let mut metadata = node.metadata.watch();
-    let (mut answers, mut versions) = (FuturesUnordered::new(), FuturesUnordered::new());
-    let (mut taken, mut history) = (Vec::with_capacity(MAX_ORDERS_AT_ONCE), BatchHistory::default());
+    let mut responses = FuturesUnordered::new();
+    let mut versions = FuturesUnordered::new();
+    let mut taken = Vec::with_capacity(MAX_ORDERS_AT_ONCE);
+    let mut history = BatchHistory::default();
     loop {
         let is_owned = |shard, epoch| node.transactions.is_open(shard, epoch);
         for request in queues.next_requests(node.now().mono, is_owned) {
-            answers.push(write(&node, request));
+            responses.push(write(&node, request));
         }
         if versions.is_empty() {
             versions.extend(
@@ -48,8 +50,8 @@ pub async fn run(node: Arc<Node>, mut orders: mpsc::UnboundedReceiver<MarkerOrde
         let wake = queues.next_wake().map(|at| node.started + at);
         let receipts = tokio::select! {
             () = node.shutdown.triggered() => return,
-            Some((number, answer)) = answers.next(), if !answers.is_empty() => {
-                queues.answered(number, answer, node.now().mono)
+            Some((number, response)) = responses.next(), if !responses.is_empty() => {
+                queues.handle_response(number, response, node.now().mono)
             }
             Some((check, current)) = versions.next(), if !versions.is_empty() => {
                 queues.finish_version_check(check, current, &node.metadata.snapshot(), node.now().mono)
@@ -74,7 +76,7 @@ pub async fn run(node: Arc<Node>, mut orders: mpsc::UnboundedReceiver<MarkerOrde
     }
 }
 
-/// The version of the controllers' metadata at this moment. Retries until they answer.
+/// The version of the controllers' metadata at this moment. Retries until they respond.
 async fn current_version(node: &Node) -> MetadataVersion {
     let (within, mut backoff) = (node.controllers.timing().call, node.config.intervals.backoff());
     loop {
@@ -85,7 +87,7 @@ async fn current_version(node: &Node) -> MetadataVersion {
         });
         match call.await {
             Ok(Some(version)) => return MetadataVersion(version),
-            answer => tracing::debug!(?answer, "could not get the version of the metadata; retrying"),
+            response => tracing::debug!(?response, "could not get the version of the metadata; retrying"),
         }
         tokio::time::sleep(backoff.next_pause(rand::random())).await;
     }
@@ -103,34 +105,34 @@ fn deliver(node: &Node, receipts: Vec<Receipt>) {
     }
 }
 
-async fn write(node: &Node, request: MarkerRequest) -> Answer {
+async fn write(node: &Node, request: MarkerRequest) -> MarkerResponse {
     let MarkerRequest { number, leader, markers } = request;
     let within = node.config.intervals.leader_call;
     let written = async {
         let channel = node.leaders.channel(&address(node, leader)?, ChannelUse::Markers)?;
         let mut request = Request::new(markers);
         request.set_timeout(within);
-        let answer = TransactionMarkerServiceClient::new(channel).write_markers(request).await;
-        let answer = answer.map_err(|status| {
+        let response = TransactionMarkerServiceClient::new(channel).write_markers(request).await;
+        let response = response.map_err(|status| {
             let unreachable = || ApiError::new(ErrorCode::LeaderNotAvailable, status.message());
             ApiError::from_status(&status).unwrap_or_else(unreachable)
         })?;
         let code = |result: &thalweg_proto::internal::v1::MarkerResult| {
             result.error.as_ref().map(|error| ApiError::from_proto(error).code)
         };
-        Ok(answer.get_ref().results.iter().map(code).collect())
+        Ok(response.get_ref().results.iter().map(code).collect())
     };
     let late = || Err(ApiError::new(ErrorCode::RequestTimedOut, "no answer in time"));
-    let answer: Result<Vec<_>, ApiError> =
+    let response: Result<Vec<_>, ApiError> =
         tokio::time::timeout(within + LATE, written).await.unwrap_or_else(|_| late());
-    let answer = answer.map_err(|error| {
+    let response = response.map_err(|error| {
         tracing::debug!(broker = %leader, %error, "could not write markers; repeating them");
         error.code
     });
-    (number, answer)
+    (number, response)
 }
 
-/// Time for the answer to arrive, in addition to the broker's own deadline.
+/// Time for the response to arrive, in addition to the broker's own deadline.
 const LATE: Duration = Duration::from_secs(1);
 
 fn address(node: &Node, leader: BrokerId) -> Result<Leader, ApiError> {

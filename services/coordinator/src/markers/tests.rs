@@ -1,15 +1,17 @@
 //! Tests of the queues: which marker goes where, and when.
 
 use super::*;
+use crate::transactions::MarkerOrder;
 use std::time::Duration;
-use thalweg_core::metadata::command::{
+use thalweg_metadata::command::{
     BrokerRef, CreateTopic, DeleteTopic, InitCluster, PlacementSpec, RegisterBroker, TopicRef,
 };
-use thalweg_core::metadata::image::FEATURE_LEVEL;
-use thalweg_core::metadata::{Command, MetadataImage, apply};
-use thalweg_core::transaction::Outcome;
-use thalweg_core::{
-    BrokerEpoch, BrokerId, ClusterId, ErrorCode, LeaseEpoch, ProducerEpoch, ProducerId, TopicId, TopicName,
+use thalweg_metadata::{Command, MetadataImage, apply};
+use thalweg_types::feature_level::FEATURE_LEVEL;
+use thalweg_types::transaction::{EndMarker, Outcome, TransactionalId};
+use thalweg_types::{
+    BrokerEpoch, BrokerId, ClusterId, ErrorCode, LeaseEpoch, MetadataVersion, PartitionId, ProducerEpoch,
+    ProducerId, TopicId, TopicName, TopicPartition,
 };
 
 const MS: Duration = Duration::from_millis(1);
@@ -101,13 +103,13 @@ impl World {
         self.queues.next_requests(self.now, |shard, lease| (shard, lease) == (PartitionId(3), LeaseEpoch(7)))
     }
 
-    /// Answers a request. Returns the partitions that are settled, with a `!` if one refuses its marker.
-    fn answer(
+    /// Responds to a request. Returns the partitions that are settled, with a `!` if one refuses its marker.
+    fn respond(
         &mut self,
         request: &MarkerRequest,
-        answer: Result<Vec<Option<ErrorCode>>, ErrorCode>,
+        response: Result<Vec<Option<ErrorCode>>, ErrorCode>,
     ) -> Vec<String> {
-        let receipts = self.queues.answered(request.number, answer, self.now);
+        let receipts = self.queues.handle_response(request.number, response, self.now);
         let told = |Receipt { shard, marked }: Receipt| {
             assert_eq!(shard, PartitionId(3));
             format!("{} {}{}", marked.id, marked.at, if marked.is_refused { "!" } else { "" })
@@ -137,8 +139,8 @@ fn markers_of_many_transactions_go_to_each_leader_in_one_request() {
     assert!(world.requests().is_empty(), "they are under way");
     // Results are in the order of the request.
     let results = vec![None, Some(ErrorCode::StorageError), Some(ErrorCode::StaleCoordinatorEpoch)];
-    assert_eq!(world.answer(&requests[0], Ok(results)), ["a t-0", "bb t-1!"]);
-    assert_eq!(world.answer(&requests[1], Ok(vec![Some(ErrorCode::InvalidProducerEpoch)])), ["a u-1"]);
+    assert_eq!(world.respond(&requests[0], Ok(results)), ["a t-0", "bb t-1!"]);
+    assert_eq!(world.respond(&requests[1], Ok(vec![Some(ErrorCode::InvalidProducerEpoch)])), ["a u-1"]);
     assert_eq!(world.queues.next_wake(), Some(11 * MS));
     world.now = 11 * MS;
     assert_eq!(world.requests().iter().map(text).collect::<Vec<_>>(), ["0: 1/t[2]"]);
@@ -151,7 +153,7 @@ fn pauses_grow_while_a_partition_does_not_take_its_marker() {
     let mut pauses = Vec::new();
     for _ in 0..6 {
         let requests = world.requests();
-        assert!(world.answer(&requests[0], Err(ErrorCode::RequestTimedOut)).is_empty());
+        assert!(world.respond(&requests[0], Err(ErrorCode::RequestTimedOut)).is_empty());
         let wake = world.queues.next_wake().unwrap();
         pauses.push((wake - world.now).as_millis());
         world.now = wake;
@@ -168,11 +170,11 @@ fn a_marker_goes_to_the_new_leader_at_once() {
     assert!(world.queues.image_changed(&world.image, world.now).is_empty());
     let now = world.requests().remove(0);
     assert_eq!((former.leader, now.leader), (BrokerId(0), BrokerId(1)));
-    // The former leader's late answer does not delay the marker.
-    assert!(world.answer(&former, Err(ErrorCode::LeaderNotAvailable)).is_empty());
+    // The former leader's late response does not delay the marker.
+    assert!(world.respond(&former, Err(ErrorCode::LeaderNotAvailable)).is_empty());
     assert_eq!(world.queues.next_wake(), None);
-    assert_eq!(world.answer(&now, Ok(vec![None])), ["a t-0"]);
-    assert!(world.answer(&now, Ok(vec![None])).is_empty(), "once");
+    assert_eq!(world.respond(&now, Ok(vec![None])), ["a t-0"]);
+    assert!(world.respond(&now, Ok(vec![None])).is_empty(), "once");
 }
 
 #[test]
@@ -211,7 +213,7 @@ fn only_newer_metadata_shows_that_a_topic_is_deleted() {
     world.run(Command::DeleteTopic(delete));
     assert_eq!(world.queues.image_changed(&world.image, world.now).len(), 1);
 
-    // The controllers were restored, and do not reach the version. Their answer says nothing about a later order.
+    // The controllers were restored, and do not reach the version. Their response says nothing about a later order.
     let lost = MarkerOrder { metadata_version: MetadataVersion(1_000), ..order };
     assert!(world.queues.add(lost.clone(), &world.image, world.now).is_empty());
     let check = world.queues.take_version_check().unwrap();
@@ -226,14 +228,14 @@ fn a_silent_leader_and_a_slow_partition_delay_no_others() {
     world.order("a", &[("t", 0), ("u", 0)]);
     let silent = world.requests();
     assert_eq!(silent.len(), 2);
-    // Broker 0 does not answer. Markers for broker 1 and new ones for broker 0 are sent.
-    world.answer(&silent[1], Ok(vec![None]));
+    // Broker 0 does not respond. Markers for broker 1 and new ones for broker 0 are sent.
+    world.respond(&silent[1], Ok(vec![None]));
     for id in ["bb", "ccc"] {
         world.order(id, &[("t", 1), ("u", 1)]);
         assert_eq!(world.requests().len(), 2);
     }
     // A marker that failed is repeated in a request of its own.
-    world.answer(&silent[0], Ok(vec![Some(ErrorCode::NotEnoughReplicas)]));
+    world.respond(&silent[0], Ok(vec![Some(ErrorCode::NotEnoughReplicas)]));
     world.now = 50 * MS;
     world.order("dddd", &[("t", 2)]);
     assert_eq!(world.requests().iter().map(text).collect::<Vec<_>>(), ["0: 4/t[2]", "0: 1/t[0]"]);
@@ -244,7 +246,7 @@ fn markers_of_a_lease_that_is_over_are_not_repeated() {
     let mut world = World::new();
     world.order("a", &[("t", 0)]);
     let request = world.requests().remove(0);
-    world.answer(&request, Err(ErrorCode::RequestTimedOut));
+    world.respond(&request, Err(ErrorCode::RequestTimedOut));
     world.now = 50 * MS;
     assert!(world.queues.next_requests(world.now, |_, _| false).is_empty());
     assert_eq!(world.queues.next_wake(), None);
@@ -256,12 +258,12 @@ fn markers_that_cannot_be_sent_are_dropped_when_the_next_transaction_is_decided(
     for epoch in 1..=100 {
         world.order_in_epoch("a", epoch, &[("t", 0)]);
         for request in world.requests() {
-            world.answer(&request, Err(ErrorCode::LeaderNotAvailable));
+            world.respond(&request, Err(ErrorCode::LeaderNotAvailable));
         }
     }
     world.now += 1_000 * MS;
     let requests = world.requests();
     let markers = requests.iter().flat_map(|request| &request.markers.markers);
     assert_eq!(markers.map(|marker| marker.producer_epoch).collect::<Vec<_>>(), [100]);
-    assert_eq!(world.answer(&requests[0], Ok(vec![None])), ["a t-0"]);
+    assert_eq!(world.respond(&requests[0], Ok(vec![None])), ["a t-0"]);
 }

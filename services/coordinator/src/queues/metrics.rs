@@ -1,6 +1,6 @@
 //! The metrics of queues.
 
-use crate::queues::lag::QueueFigures;
+use crate::lag::QueueStatistics;
 use thalweg_proto::v1::QueuePartition;
 use thalweg_runtime::observe::{Family, Samples};
 
@@ -56,7 +56,7 @@ pub static WORKERS: Family = Family::gauge(
 );
 
 /// Returns the number of queues without series.
-pub fn collect(queues: &[QueueFigures], samples: &mut Samples<'_>) -> u64 {
+pub fn collect(queues: &[QueueStatistics], samples: &mut Samples<'_>) -> u64 {
     let mut room = MAX_TOPICS;
     let mut left_out = 0;
     for queue in queues {
@@ -71,7 +71,7 @@ pub fn collect(queues: &[QueueFigures], samples: &mut Samples<'_>) -> u64 {
     left_out
 }
 
-fn collect_queue(queue: &QueueFigures, samples: &mut Samples<'_>) {
+fn collect_queue(queue: &QueueStatistics, samples: &mut Samples<'_>) {
     let id = queue.id.as_str();
     samples.count(&WORKERS, &[id], queue.workers as u64);
     samples.count(&PAUSED, &[id], u64::from(queue.is_paused));

@@ -3,31 +3,26 @@
 use crate::leaders::ChannelUse;
 use crate::mailboxes::Message;
 use crate::node::Node;
+use crate::queue_messages::{STORAGE_ERROR, dead_records, scan_request, scan_result};
 use crate::shard::{QueueOrder, QueueResult, ShardCall};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::access::Reader;
-use thalweg_core::group::GroupId;
-use thalweg_core::queue::{CopyOrder, Order, ScanOrder, ScanResult};
-use thalweg_core::{ErrorCode, PartitionId, TopicPartition};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::queue_log_service_client::QueueLogServiceClient;
+use thalweg_queue_rules::{CopyOrder, Order, ScanOrder, ScanResult};
+use thalweg_types::access::Reader;
+use thalweg_types::group::GroupId;
+use thalweg_types::{ErrorCode, PartitionId, TopicPartition};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-/// The most scans that wait for records at the same time. A broker takes 65,536 calls on one connection.
-pub const MAX_WAITING_SCANS: usize = 50_000;
-/// The most other orders to one broker at the same time. Each makes it read megabytes.
-pub const MAX_BUSY_ORDERS: usize = 16;
 /// How long a scan waits for records.
 const SCAN_WAIT: Duration = Duration::from_secs(50);
-/// The timeout for a leader's answer, in addition to that wait.
+/// The timeout for a leader's response, in addition to that wait.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after a failure, and between scans that may not wait. New metadata ends it.
 const PAUSE: Duration = Duration::from_millis(500);
-/// The beginning of the reason why an order has failed, if the leader's error is `STORAGE_ERROR`.
-pub const STORAGE_ERROR: &str = "storage error: ";
 
 /// Carries out one order.
 pub async fn carry_out(node: Arc<Node>, shard: PartitionId, QueueOrder { group, order, owner }: QueueOrder) {
@@ -57,9 +52,10 @@ async fn scan(node: &Node, group: &GroupId, order: &ScanOrder) -> Result<ScanRes
     }
     let wait = if waiting.is_some() { SCAN_WAIT } else { Duration::ZERO };
     let at = TopicPartition::new(order.topic.clone(), order.at.partition);
-    let request = internal::ScanRequest::new(group.as_str(), order, wait);
-    let answer = ask_leader(node, &at, wait, request, async |mut client, request| client.scan(request).await);
-    Ok(answer.await?.into())
+    let request = scan_request(group.as_str(), order, wait);
+    let response =
+        ask_leader(node, &at, wait, request, async |mut client, request| client.scan(request).await);
+    Ok(scan_result(response.await?))
 }
 
 async fn copy(
@@ -75,13 +71,13 @@ async fn copy(
         group_id: group.to_string(),
         partition: Some(internal::QueuedPartition::new(&order.topic, order.at)),
         dead_letter_topic: order.to.to_string(),
-        ranges: order.ranges.iter().cloned().map(Into::into).collect(),
+        ranges: order.ranges.iter().cloned().map(dead_records).collect(),
     };
     let at = TopicPartition::new(order.topic.clone(), order.at.partition);
-    let answer = ask_leader(node, &at, Duration::ZERO, request, async |mut client, request| {
+    let response = ask_leader(node, &at, Duration::ZERO, request, async |mut client, request| {
         client.copy_dead_letters(request).await
     });
-    Ok(answer.await?.next_offset)
+    Ok(response.await?.next_offset)
 }
 
 /// Calls the leader of a partition, which may hold the call for `wait`. Gives up when the partition gets another leader.
@@ -101,12 +97,12 @@ async fn ask_leader<R, T>(
     let moved = async {
         while node.leaders.leader_of(at).is_ok_and(|now| now == leader) && versions.changed().await.is_ok() {}
     };
-    let answer = tokio::select! {
-        answer = tokio::time::timeout(wait + LEADER_TIMEOUT, call(QueueLogServiceClient::new(channel), request)) => answer,
+    let response = tokio::select! {
+        response = tokio::time::timeout(wait + LEADER_TIMEOUT, call(QueueLogServiceClient::new(channel), request)) => response,
         () = moved => return Err(format!("broker {} no longer leads the partition", leader.id)),
     };
-    let answer = answer.map_err(|_| format!("broker {} does not answer", leader.id))?;
-    answer.map(Response::into_inner).map_err(|status| match ApiError::from_status(&status) {
+    let response = response.map_err(|_| format!("broker {} does not answer", leader.id))?;
+    response.map(Response::into_inner).map_err(|status| match ApiError::from_status(&status) {
         Some(error) if error.code == ErrorCode::StorageError => format!("{STORAGE_ERROR}{}", error.message),
         Some(error) => error.message,
         None => format!("broker {}: {}", leader.id, status.message()),

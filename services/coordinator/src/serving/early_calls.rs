@@ -1,12 +1,12 @@
 //! Calls that arrived before their shard was loaded.
 
-use super::machine::ShardRequest;
 use super::pending_calls::PendingCalls;
+use crate::machine::ShardRequest;
 use crate::mailboxes::{Call, Message};
 use crate::shard::CallId;
 use std::collections::BTreeMap;
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
 use tokio::time::Instant;
 
 /// The calls in the order of their ids, which is the order in which a broker sent them.

@@ -1,7 +1,7 @@
 //! Implements [`ShardMachine`] for the groups of a shard.
 
 use super::hosted::HostedShard;
-use super::machine::{CallResult, Encoded, ShardMachine, ShardRequest};
+use crate::machine::{CallResult, Encoded, ShardMachine, ShardRequest};
 use crate::mailboxes::Mailboxes;
 use crate::node::Node;
 use crate::queues::orders::carry_out;
@@ -9,11 +9,10 @@ use crate::shard::{CallId, ClusterTopics, Now, Output, Shard, ShardCall, WriteId
 use crate::usage::ScarceLimit;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::group::records::RecordError;
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::queue::QueueRecord;
-use thalweg_core::{LeaseEpoch, PartitionId};
+use thalweg_queue_rules::QueueRecord;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::shard::RecordError;
+use thalweg_types::{LeaseEpoch, PartitionId, Refusal};
 use tokio::task::JoinSet;
 
 /// The bytes that a write of a queue counts for. Its records are made later.
@@ -127,7 +126,7 @@ impl ShardMachine for Groups {
 
 impl HostedShard for Groups {
     fn new(at: PartitionId, _: LeaseEpoch, node: &Node) -> Groups {
-        let shard = Shard::new(at, node.config.groups.clone());
+        let shard = Shard::new(at, node.config.groups.clone()).sharing(Arc::clone(&node.queue_budget));
         Groups { shard, out: Output::default(), backlog: 0, orders: JoinSet::new() }
     }
 

@@ -1,23 +1,23 @@
 //! Loads a shard: reads its log from the start up to this owner's lease marker. Former owners cannot write
 //! after the marker.
 
-use super::machine::ShardMachine;
 use crate::leaders::{ChannelUse, Leader};
+use crate::machine::ShardMachine;
 use crate::node::Node;
 use bytes::Bytes;
 use std::time::Duration;
-use thalweg_core::batch::{BatchError, BatchIter};
-use thalweg_core::group::records::RecordError;
-use thalweg_core::{ErrorCode, Offset, TopicPartition};
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use thalweg_proto::{ApiError, Detail, v1};
+use thalweg_types::batch::{BatchError, BatchIter};
+use thalweg_types::shard::RecordError;
+use thalweg_types::{ErrorCode, Offset, TopicPartition};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 use tonic::{Request, Status};
 
 /// Maximum uncompressed size of one batch in bytes.
 const MAX_INFLATED_BYTES: usize = 64 << 20;
-/// How much larger than requested an answer may be, because a batch is always returned whole.
+/// How much larger than requested a response may be, because a batch is always returned whole.
 const MAX_BATCH_BYTES: usize = 64 << 20;
 /// How long a fetch waits for new records, in milliseconds. A new leader may not show all committed records
 /// yet.
@@ -219,15 +219,15 @@ async fn fetch_once(
     });
     request.set_timeout(within);
     let mut client = ConsumerServiceClient::new(channel).max_decoding_message_size(most + MAX_BATCH_BYTES);
-    let answer = match tokio::time::timeout(within, client.fetch(request)).await {
-        Ok(Ok(answer)) => answer.into_inner(),
+    let response = match tokio::time::timeout(within, client.fetch(request)).await {
+        Ok(Ok(response)) => response.into_inner(),
         Ok(Err(status)) => return Err(failed(&leader, &status)),
         Err(_) => {
             let message = format!("broker {}, the leader, gave no answer in time", leader.id);
             return Err(ApiError::new(ErrorCode::RequestTimedOut, message));
         }
     };
-    let Some(data) = answer.partitions.into_iter().next() else { return Ok(None) };
+    let Some(data) = response.partitions.into_iter().next() else { return Ok(None) };
     if let Some(error) = &data.error {
         return Err(ApiError::from_proto(error));
     }

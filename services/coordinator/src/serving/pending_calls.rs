@@ -1,16 +1,16 @@
-//! The unanswered calls of one shard.
+//! The pending calls of one shard.
 
 use crate::reply_queue::Responder;
 use crate::shard::CallId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use thalweg_core::metadata::command::Refusal;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::group_reply::Reply;
+use thalweg_types::Refusal;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-/// The unanswered calls and their deadlines.
+/// The pending calls and their deadlines.
 #[derive(Debug, Default)]
 pub struct PendingCalls {
     calls: BTreeMap<CallId, (Responder, Option<Instant>)>,
@@ -24,7 +24,7 @@ impl PendingCalls {
         self.calls.insert(id, (responder, until));
     }
 
-    /// Removes a call to answer it. `None` if it has been answered.
+    /// Removes a call to respond to it. `None` if it already has its response.
     pub fn take(&mut self, id: CallId) -> Option<Responder> {
         let (responder, until) = self.calls.remove(&id)?;
         if let Some(until) = until {

@@ -6,12 +6,12 @@
 
 use crate::node::Node;
 use std::time::Duration;
-use thalweg_client::controllers::{Controllers, Repeat, timed};
-use thalweg_core::metadata::ShardLease;
-use thalweg_core::{ErrorCode, LeaseEpoch, Retriable, TopicPartition};
+use thalweg_controller_client::{Controllers, Repeat, timed};
+use thalweg_metadata::ShardLease;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_runtime::Shutdown;
+use thalweg_types::{ErrorCode, LeaseEpoch, TopicPartition};
 use tokio::time::Instant;
 
 /// Minimum time between two leases of one shard. The cause may still exist, so do not retry too fast.
@@ -33,22 +33,9 @@ pub(super) async fn renew_lease(
         loop {
             match ask(node, at, lease, above).await {
                 Ok(()) => return,
-                // The controllers do not support this call at their version or feature level. Register again
-                // instead, which loads all shards of this process again.
-                Err(error)
-                    if matches!(
-                        error.code,
-                        ErrorCode::IncompatibleFeatureLevel
-                            | ErrorCode::Unsupported
-                            | ErrorCode::InvalidRequest
-                    ) =>
-                {
-                    tracing::warn!(shard = %at, %error, "the lease of one shard cannot be renewed; registering again");
-                    return node.membership.change_incarnation();
-                }
                 // There is another lease already, or there will be: this process was fenced, or another one
                 // has the shard.
-                Err(error) if error.retriable() == Retriable::No => {
+                Err(error) if error.code == ErrorCode::StaleCoordinatorEpoch => {
                     tracing::info!(shard = %at, %error, "the lease is over");
                     return;
                 }

@@ -3,25 +3,24 @@
 use super::early_calls::EarlyCalls;
 use super::hosted::HostedShard;
 use super::load::load;
-use super::machine::{CallResult, Encoded, ShardRequest};
 use super::pending_calls::PendingCalls;
 use super::renew_lease::renew_lease;
-use super::writer::{WriteError, WriteTimeouts, Writer};
+use crate::machine::{CallResult, Encoded, ShardRequest};
 use crate::mailboxes::{Call, Message};
 use crate::node::Node;
 use crate::shard::{CallId, ClusterTopics, WriteId};
 use crate::usage::ScarceLimit;
+use crate::writer::{WriteError, WriteTimeouts, Writer};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::group::lease_marker;
-use thalweg_core::metadata::ShardLease;
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{ErrorCode, LeaseEpoch, TopicPartition};
+use thalweg_metadata::ShardLease;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::{ApiError, Detail};
 use thalweg_runtime::Shutdown;
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::shard::lease_marker;
+use thalweg_types::{ErrorCode, LeaseEpoch, Refusal, TopicPartition};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -309,7 +308,7 @@ impl<M: HostedShard> Task<M> {
             in_flight.push_back(Submission { upto, proves: std::mem::take(unproven) });
             self.writer.submit(records, self.batch_bytes(), self.node.clock.now());
         }
-        self.answer(ready);
+        self.respond(ready);
         self.warn_of_limits(machine);
     }
 
@@ -325,7 +324,7 @@ impl<M: HostedShard> Task<M> {
         }
     }
 
-    fn answer(&mut self, replies: &mut Vec<CallResult>) {
+    fn respond(&mut self, replies: &mut Vec<CallResult>) {
         for (id, reply) in replies.drain(..) {
             if let Err(refusal) = &reply {
                 self.node.counters.refused(refusal.code);
@@ -400,12 +399,12 @@ impl<M: HostedShard> Task<M> {
         }
     }
 
-    /// Waits for the writes in flight and answers the calls whose records become durable. The next owner
+    /// Waits for the writes in flight and responds to the calls whose records become durable. The next owner
     /// finds these records in the log.
     async fn finish(&mut self, mut serving: Serving<M>) {
         while !self.writer.is_idle() && self.writer.next().await.is_ok() {
             serving.durable(&self.node, &mut self.pending);
-            self.answer(&mut serving.ready);
+            self.respond(&mut serving.ready);
         }
     }
 }

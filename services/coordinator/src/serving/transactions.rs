@@ -6,7 +6,7 @@ use crate::node::Node;
 use crate::transactions::{TransactionCall, TransactionShard};
 use crate::usage::ScarceLimit;
 use std::sync::Arc;
-use thalweg_core::{LeaseEpoch, PartitionId};
+use thalweg_types::{LeaseEpoch, PartitionId};
 
 impl HostedShard for TransactionShard {
     fn new(at: PartitionId, lease: LeaseEpoch, node: &Node) -> TransactionShard {

@@ -1,4 +1,4 @@
-//! Applies changes to a group: in memory, as records for the log, in answers to held heartbeats, and on the
+//! Applies changes to a group: in memory, as records for the log, in responses to held heartbeats, and on the
 //! timers.
 
 use super::call::{Now, Output, ShardRecord};
@@ -9,11 +9,11 @@ use super::topics::ImageTopics;
 use super::{Shard, size, wire};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use thalweg_core::ErrorCode;
-use thalweg_core::group::{Change, GroupId, GroupRecord, Member, MemberId};
-use thalweg_core::metadata::command::Refusal;
+use thalweg_group_rules::{Change, GroupRecord, Member};
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1;
+use thalweg_types::group::{GroupId, MemberId};
+use thalweg_types::{ErrorCode, Refusal};
 
 impl Shard {
     /// Applies changes of a group. Members with a held heartbeat take the steps that become possible. Outputs
@@ -65,7 +65,7 @@ impl Shard {
         }
     }
 
-    /// Updates a member's session after a change. Answers its held heartbeat if there is news.
+    /// Updates a member's session after a change. Responds to its held heartbeat if there is news.
     fn update_session(
         &mut self,
         group: &GroupId,
@@ -82,7 +82,7 @@ impl Shard {
                     self.held.remove(&held.call);
                     let message = format!("the member {id} is not in the group any more; join again");
                     let refusal = Refusal::field(ErrorCode::UnknownMember, "member_id", message);
-                    self.answer(group, held.call, Err(refusal), out);
+                    self.respond(group, held.call, Err(refusal), out);
                 }
             }
             return;
@@ -94,14 +94,14 @@ impl Shard {
             && (held.epoch != member.current.epoch || session.resend_assignment)
         {
             let whole = session.resend_assignment;
-            self.answer_held(group, id, whole, topics, now, out);
+            self.respond_to_held(group, id, whole, topics, now, out);
         }
         self.with_session(group, id, |_, _| ());
     }
 
-    /// Answers a member's held heartbeat, if there is one, with the member's epoch. `whole`: also with its
+    /// Responds to a member's held heartbeat, if there is one, with the member's epoch. `whole`: also with its
     /// assignment.
-    pub(super) fn answer_held(
+    pub(super) fn respond_to_held(
         &mut self,
         group: &GroupId,
         id: &MemberId,
@@ -115,16 +115,16 @@ impl Shard {
         };
         if let Some(held) = session.held.take() {
             self.held.remove(&held.call);
-            self.answer_heartbeat(group, id, held.call, whole, topics, now, out);
+            self.respond_to_heartbeat(group, id, held.call, whole, topics, now, out);
         }
     }
 
-    /// Answers a member's heartbeat. The member's session begins when the answer is sent.
+    /// Responds to a member's heartbeat. The member's session begins when the response is sent.
     #[expect(
         clippy::too_many_arguments,
         reason = "a step has a group, a member, the world, the time and the output"
     )]
-    pub(super) fn answer_heartbeat(
+    pub(super) fn respond_to_heartbeat(
         &mut self,
         group: &GroupId,
         id: &MemberId,
@@ -146,9 +146,10 @@ impl Shard {
             heartbeat_interval_ms,
             assignment_step: whole.then_some(member.current.step),
             session_timeout_ms: Some(millis(member.session_timeout)),
+            filter: entry.group.filter.clone(),
         });
-        let answer = PendingReply { call, reply: Ok(reply), member: Some((group.clone(), id.clone())) };
-        let waits = self.replies.add(entry.last_write, answer, out);
+        let response = PendingReply { call, reply: Ok(reply), member: Some((group.clone(), id.clone())) };
+        let waits = self.replies.add(entry.last_write, response, out);
         self.with_session(group, id, |session, member| {
             session.resend_assignment = whole;
             session.is_disconnected = false;
@@ -209,7 +210,7 @@ fn advance_members(
     let mut next: BTreeSet<MemberId> = movable.into_iter().collect();
     while let Some(id) = next.pop_first() {
         let Some(member) = entry.group.members.get(&id) else { continue };
-        let away = member.current.epoch == thalweg_core::group::MemberEpoch::LEAVE_FOR_NOW;
+        let away = member.current.epoch == thalweg_types::group::MemberEpoch::LEAVE_FOR_NOW;
         let held = entry.sessions.get(&id).is_some_and(|session| session.held.is_some());
         if !away && !held {
             continue;

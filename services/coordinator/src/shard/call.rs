@@ -1,15 +1,16 @@
 //! The input and output of a shard.
 
+use crate::counters::GroupCounts;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::access::Reader;
-use thalweg_core::group::{GroupId, GroupRecord, MemberEpoch, TransactionEnd, encode_transaction_end};
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::queue::{CopyOrder, Order, ScanOrder, ScanResult};
-use thalweg_core::{PartitionId, ProducerId, Timestamp};
+use thalweg_group_rules::{GroupRecord, TransactionEnd, encode_transaction_end};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1;
+use thalweg_queue_rules::{CopyOrder, Order, ScanOrder, ScanResult};
+use thalweg_types::access::Reader;
+use thalweg_types::group::{GroupId, MemberEpoch};
+use thalweg_types::{PartitionId, ProducerId, Refusal, Timestamp};
 use tonic_prost::prost::Message;
 
 /// The time of one call to the shard.
@@ -120,16 +121,18 @@ pub enum ShardCall {
     },
     /// `GroupService.ListGroups`, for this shard.
     ListGroups(v1::ListGroupsRequest),
-    /// `GroupService.DescribeGroups`, for exactly one group. The answer has one entry. The caller adds the
+    /// `GroupService.DescribeGroups`, for exactly one group. The response has one entry. The caller adds the
     /// coordinator, log ends and lag.
     DescribeGroup(v1::DescribeGroupsRequest),
-    /// The committed offsets of a group, without its members. The answer has the same type as for
+    /// The committed offsets of a group, without its members. The response has the same type as for
     /// `DescribeGroup`.
     DescribeOffsets(GroupId),
-    /// `GroupService.DeleteGroups`, for exactly one group. The answer has one entry.
+    /// `GroupService.DeleteGroups`, for exactly one group. The response has one entry.
     DeleteGroup(v1::DeleteGroupsRequest),
     /// `GroupService.DeleteOffsets`.
     DeleteOffsets(v1::DeleteOffsetsRequest),
+    /// `GroupService.ConfigureGroup`.
+    ConfigureGroup(v1::ConfigureGroupRequest),
     /// A call about a queue.
     Queue {
         /// The queue.
@@ -139,11 +142,11 @@ pub enum ShardCall {
         /// The client.
         client: ClientOfCall,
     },
-    /// The result of an order of this queue. It has no answer.
+    /// The result of an order of this queue. It has no response.
     QueueResult(GroupId, QueueResult),
     /// The caller of the heartbeat or `FetchOffsets` with this call id is gone. If the call is held, it is
-    /// not answered, and the member's session counts from now. `Cancel` itself has no answer. A call whose
-    /// answer waits for a write is still answered.
+    /// dropped without a response, and the member's session counts from now. `Cancel` itself has no response.
+    /// A call whose response waits for a write still gets it.
     Cancel,
 }
 
@@ -174,6 +177,7 @@ impl ShardCall {
             ShardCall::Heartbeat { request, .. } => Some(&request.group_id),
             ShardCall::Classic { request, .. } => Some(&request.group_id),
             ShardCall::CommitOffsets(request) => Some(&request.group_id),
+            ShardCall::ConfigureGroup(request) => Some(&request.group_id),
             ShardCall::RestoreOffsets(request) if !request.is_queue => Some(&request.group_id),
             ShardCall::CommitTransactionOffsets(request) => Some(&request.commit.as_ref()?.group_id),
             ShardCall::DescribeGroup(request) => request.group_ids.first().map(String::as_str),
@@ -203,6 +207,7 @@ impl ShardCall {
             | ShardCall::ListOffsetTransactions
             | ShardCall::QueueResult(..)
             | ShardCall::Cancel => 0,
+            ShardCall::ConfigureGroup(request) => request.encoded_len(),
             ShardCall::DeleteGroup(request) => request.encoded_len(),
             ShardCall::DeleteOffsets(request) => request.encoded_len(),
         }
@@ -226,6 +231,7 @@ impl ShardCall {
             | ShardCall::FetchOffsets { .. }
             | ShardCall::DescribeGroup(_)
             | ShardCall::DescribeOffsets(_)
+            | ShardCall::ConfigureGroup(_)
             | ShardCall::DeleteGroup(_)
             | ShardCall::DeleteOffsets(_) => true,
             ShardCall::Queue { request, .. } => !request.is_read(),
@@ -269,14 +275,5 @@ pub struct Output {
     /// Orders to carry out. Each needs a [`ShardCall::QueueResult`].
     pub orders: Vec<QueueOrder>,
     /// Counts for metrics. The caller takes them.
-    pub counts: Counts,
-}
-
-/// Counts of events in groups.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counts {
-    /// Computed assignments.
-    pub rebalances: u64,
-    /// Members that were removed because their session or their time to release partitions has expired.
-    pub expired_members: u64,
+    pub counts: GroupCounts,
 }

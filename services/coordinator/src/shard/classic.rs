@@ -1,22 +1,23 @@
 //! Serves groups with Kafka's classic protocol. They have the same offsets as other groups.
 
 use super::timers::Timer;
-use super::{CallId, ClientOfCall, ImageTopics, Now, Output, Shard, has_kafka_values, wire};
+use super::{CallId, ClientOfCall, ImageTopics, Now, Output, Shard, wire};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use thalweg_core::access::{OWNED_BY_OTHER, Reader};
-use thalweg_core::group::classic::{
-    Answer, CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicMember, ClassicRefusal, ConsumerAssignment, Effects,
-    Join, Limits, Sender,
+use thalweg_group_rules::Committer;
+use thalweg_group_rules::classic::{
+    ClassicGroup, ClassicJoinRequest, ClassicMember, ClassicRefusal, ClassicResponse, ConsumerAssignment,
+    Effects, Limits, Sender,
 };
-use thalweg_core::group::{Committer, GroupId, InstanceId, MemberId};
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::{ErrorCode, TopicName};
 use thalweg_proto::internal::v1::classic_call::Step;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::{self as internal, ClassicRefusal as Refused, ClassicReply};
 use thalweg_proto::v1;
+use thalweg_runtime::server::LogLimit;
+use thalweg_types::access::{OWNED_BY_OTHER, Reader};
+use thalweg_types::group::{CONSUMER_PROTOCOL_TYPE, GroupId, InstanceId, MemberId};
+use thalweg_types::{ErrorCode, Refusal, TopicName};
 
 /// The most bytes of the protocols and assignments of one group.
 const MAX_GROUP_BYTES: usize = 8 << 20;
@@ -24,6 +25,8 @@ const MAX_GROUP_BYTES: usize = 8 << 20;
 pub(super) const MAX_SHARD_BYTES: usize = 64 << 20;
 /// The longest name of a protocol or of its type, in bytes.
 const MAX_NAME_BYTES: usize = 249;
+
+static FILTER_WARNINGS: LogLimit = LogLimit::new();
 
 impl Shard {
     /// Handles a step of a member.
@@ -64,13 +67,13 @@ impl Shard {
             // A client that has no member id cannot recover from an unknown one.
             Step::Join(_) if sender.member.is_empty() && has_other_owner => Refused::FencedInstance,
             _ if has_other_owner => Refused::UnknownMember,
-            Step::Join(join) => match self.refuse_join(&id, &join, topics) {
+            Step::Join(join) => match self.refuse_join(&id, &join) {
                 Some(refusal) => refusal,
                 None => {
                     let join = parse_join(join, &request.member_id, instance.clone(), client)?;
                     if is_mixed {
                         let joined = self.join_mixed(&id, join, topics, now, out);
-                        self.answer_classic(&id, call, joined, out);
+                        self.respond_to_classic(&id, call, joined, out);
                         return Ok(());
                     }
                     self.with_classic(&id, topics, now, out, |group, limits, effects| {
@@ -81,7 +84,7 @@ impl Shard {
             },
             step if is_mixed => {
                 let outcome = self.step_in_mixed(&id, sender, step, topics, now, out);
-                self.answer_classic(&id, call, outcome, out);
+                self.respond_to_classic(&id, call, outcome, out);
                 return Ok(());
             }
             Step::Sync(sync) => {
@@ -111,7 +114,7 @@ impl Shard {
                 outcome.map_or_else(refused, |()| Refused::Unspecified)
             }
         };
-        self.answer(
+        self.respond(
             &id,
             call,
             Ok(Reply::Classic(ClassicReply {
@@ -124,7 +127,7 @@ impl Shard {
         Ok(())
     }
 
-    fn answer_classic(
+    fn respond_to_classic(
         &mut self,
         id: &GroupId,
         call: CallId,
@@ -133,7 +136,7 @@ impl Shard {
     ) {
         let reply =
             outcome.unwrap_or_else(|why| ClassicReply { refusal: refused(why).into(), ..Default::default() });
-        self.answer(id, call, Ok(Reply::Classic(reply)), out);
+        self.respond(id, call, Ok(Reply::Classic(reply)), out);
     }
 
     /// Checks that no member with this id or instance id belongs to another principal than the caller.
@@ -155,24 +158,24 @@ impl Shard {
     }
 
     /// Why the shard refuses a join before the group sees it.
-    fn refuse_join(
-        &self,
-        id: &GroupId,
-        join: &internal::ClassicJoin,
-        topics: &dyn ImageTopics,
-    ) -> Option<Refused> {
-        let may_mix = self.group(id).members.is_empty() || has_kafka_values(topics);
+    fn refuse_join(&self, id: &GroupId, join: &internal::ClassicJoin) -> Option<Refused> {
         let mut names = join.protocols.iter().map(|protocol| &protocol.name).chain([&join.protocol_type]);
         if !self.config.session_timeouts.contains(&Duration::from_millis(join.session_timeout_ms.into())) {
             Some(Refused::InvalidSessionTimeout)
-        } else if !may_mix || names.any(|name| name.len() > MAX_NAME_BYTES) {
+        } else if names.any(|name| name.len() > MAX_NAME_BYTES) {
+            Some(Refused::InconsistentProtocol)
+        } else if let Err(refusal) = self.check_unfiltered(id) {
+            // The response has no field for the reason.
+            if FILTER_WARNINGS.is_due() {
+                tracing::warn!(group = %id, reason = %refusal.message, "a Kafka consumer may not join its group");
+            }
             Some(Refused::InconsistentProtocol)
         } else {
             self.room_for_group(id).err().map(|_| Refused::GroupFull)
         }
     }
 
-    /// Takes a step of a classic group. Stores its result, answers, and sets the group's timer.
+    /// Takes a step of a classic group. Stores its result, responds, and sets the group's timer.
     pub(super) fn with_classic<T>(
         &mut self,
         id: &GroupId,
@@ -202,11 +205,14 @@ impl Shard {
         for member in &effects.expired {
             tracing::info!(group = %id, %member, "a member was silent for too long and was removed");
         }
-        if effects.answers.iter().any(|(_, answer)| *answer == Err(ClassicRefusal::TooLarge)) {
+        if effects.responses.iter().any(|(_, response)| *response == Err(ClassicRefusal::TooLarge)) {
             tracing::error!(group = %id, max_stored_bytes, "the assignments of a group are too large to be stored");
         }
         let replies = Vec::from_iter(
-            effects.answers.into_iter().map(|(call, answer)| (CallId(call), reply(&entry.classic, answer))),
+            effects
+                .responses
+                .into_iter()
+                .map(|(call, response)| (CallId(call), reply(&entry.classic, response))),
         );
         let changes = effects.store.map(|generation| entry.group.store_generation(generation, now.wall));
         self.arm_classic(id);
@@ -215,7 +221,7 @@ impl Shard {
             self.groups.remove(id);
         }
         for (call, reply) in replies {
-            self.answer(id, call, Ok(Reply::Classic(reply)), out);
+            self.respond(id, call, Ok(Reply::Classic(reply)), out);
         }
         result
     }
@@ -293,7 +299,7 @@ fn parse_join(
     member_id: &str,
     instance: Option<InstanceId>,
     client: ClientOfCall,
-) -> Result<Join, Refusal> {
+) -> Result<ClassicJoinRequest, Refusal> {
     if join.client_id.len() > MAX_NAME_BYTES {
         return Err(wire::invalid("client_id", format!("it has at most {MAX_NAME_BYTES} bytes")));
     }
@@ -301,7 +307,7 @@ fn parse_join(
     // A copy, because the bytes may be a small part of a large buffer.
     let protocols =
         join.protocols.iter().map(|one| (one.name.as_str().into(), Bytes::copy_from_slice(&one.data)));
-    Ok(Join {
+    Ok(ClassicJoinRequest {
         member_id: member_id.to_owned(),
         new_member_id: MemberId::new(&join.new_member_id)
             .map_err(|error| wire::invalid("new_member_id", error.to_string()))?,
@@ -334,16 +340,16 @@ fn refused(refusal: ClassicRefusal) -> Refused {
     }
 }
 
-fn reply(group: &ClassicGroup, answer: Result<Answer, ClassicRefusal>) -> ClassicReply {
+fn reply(group: &ClassicGroup, response: Result<ClassicResponse, ClassicRefusal>) -> ClassicReply {
     let accepted = || ClassicReply {
         protocol_type: group.protocol_type().to_owned(),
         protocol: group.protocol().to_owned(),
         ..Default::default()
     };
-    match answer {
+    match response {
         Err(refusal) => ClassicReply { refusal: refused(refusal).into(), ..Default::default() },
-        Ok(Answer::Assigned(assignment)) => ClassicReply { assignment, ..accepted() },
-        Ok(Answer::Joined(joined)) => ClassicReply {
+        Ok(ClassicResponse::Assigned(assignment)) => ClassicReply { assignment, ..accepted() },
+        Ok(ClassicResponse::Joined(joined)) => ClassicReply {
             generation: joined.generation,
             member_id: joined.member_id.to_string(),
             leader: joined.leader.to_string(),

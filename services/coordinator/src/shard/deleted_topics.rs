@@ -6,9 +6,11 @@
 use super::Shard;
 use super::call::{Now, Output};
 use super::topics::ImageTopics;
-use thalweg_core::group::classic::Sender;
-use thalweg_core::group::{Change, CommittedOffset, Group, GroupId};
-use thalweg_core::metadata::MetadataImage;
+use thalweg_group_rules::classic::Sender;
+use thalweg_group_rules::{Change, CommittedOffset, Group};
+use thalweg_metadata::MetadataImage;
+use thalweg_types::TopicName;
+use thalweg_types::group::GroupId;
 
 /// The state of deleted topics is kept while a shard uses less than this share of a limit, in percent.
 const MAX_USE_PERCENT: usize = 90;
@@ -19,6 +21,11 @@ pub(super) fn can_keep_deleted(used: usize, limit: usize) -> bool {
 }
 
 impl Shard {
+    /// Whether a topic may be missing only because the controllers have lost it. Brokers then have set its data aside.
+    pub(super) fn may_be_set_aside(&self, name: &TopicName, topics: &dyn ImageTopics) -> bool {
+        topics.image().was_recovered() && topics.topic(name).is_none() && !self.deleted_topics.contains(name)
+    }
+
     /// Whether the offset must be kept, because its topic can be undeleted.
     pub(super) fn keeps_for_undelete(&self, offset: &CommittedOffset, image: &MetadataImage) -> bool {
         offset.topic.is_some_and(|id| image.deleted_topic(id).is_some())

@@ -5,18 +5,18 @@ use super::offsets::is_position;
 use super::topics::ImageTopics;
 use super::{Shard, wire};
 use std::collections::BTreeMap;
-use thalweg_core::PartitionId;
-use thalweg_core::group::{Group, GroupId, Member, MemberId};
-use thalweg_core::metadata::command::Refusal;
+use thalweg_group_rules::{CommittedOffset, Group, Member};
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1;
+use thalweg_types::group::{GroupId, MemberId};
+use thalweg_types::{PartitionId, Refusal, TopicName};
 
 /// Maximum number of bytes for all members' subscriptions in one description. Each member gets an equal
 /// share.
 const MAX_TOLD_BYTES: usize = 4 << 20;
 
 impl Shard {
-    /// Answered at once, even if the log accepts no writes, so that operators can see the groups then.
+    /// Responds at once, even if the log accepts no writes, so that operators can see the groups then.
     pub(super) fn list_groups(
         &mut self,
         call: CallId,
@@ -28,8 +28,14 @@ impl Shard {
         let wanted =
             |state: v1::GroupState| request.states.is_empty() || request.states.contains(&(state as i32));
         let reads = |id: &GroupId, group: &Group| {
-            let mut read =
-                v1::GroupDescription { partitions: partitions(group, topics), ..Default::default() };
+            let has_offset = group.offsets.iter().any(|((name, _), offset)| {
+                name.as_str() == request.topic && is_position(name, offset, topics)
+            });
+            let mut owned = group.owners.keys().filter_map(|at| topics.name(at.topic));
+            if has_offset || owned.any(|name| name.as_str() == request.topic) {
+                return true;
+            }
+            let mut read = v1::GroupDescription::default();
             if let Some(members) = self.classic_members(id) {
                 super::classic::describe(members, topics, &mut read);
             }
@@ -71,6 +77,7 @@ impl Shard {
         let result = match self.known_group(&id) {
             Ok(group) => {
                 let mut description = describe(&id, group, topics);
+                description.partitions.extend(self.set_aside_partitions(group, topics));
                 if let Some(members) = self.classic_members(&id) {
                     super::classic::describe(members, topics, &mut description);
                 }
@@ -79,10 +86,16 @@ impl Shard {
             Err(refusal) => result(&id, None, Some(refusal)),
         };
         let reply = Reply::DescribeGroup(v1::DescribeGroupsResponse { groups: vec![result] });
-        self.answer(&id, call, Ok(reply), out);
+        self.respond(&id, call, Ok(reply), out);
     }
 
-    /// The offsets for the calculation of the lag. The answer does not grow with the number of members.
+    /// The offsets in topics that may be set aside. Their lag is unknown. Without them, the group would seem to have none.
+    fn set_aside_partitions(&self, group: &Group, topics: &dyn ImageTopics) -> Vec<v1::GroupPartition> {
+        let set_aside = group.offsets.iter().filter(|((name, _), _)| self.may_be_set_aside(name, topics));
+        set_aside.map(|((name, partition), offset)| committed_partition(name, *partition, offset)).collect()
+    }
+
+    /// The offsets for the calculation of the lag. The response does not grow with the number of members.
     pub(super) fn describe_offsets(
         &mut self,
         call: CallId,
@@ -113,7 +126,7 @@ impl Shard {
             Err(refusal) => result(id, None, Some(refusal)),
         };
         let reply = Reply::DescribeGroup(v1::DescribeGroupsResponse { groups: vec![result] });
-        self.answer(id, call, Ok(reply), out);
+        self.respond(id, call, Ok(reply), out);
     }
 
     pub(super) fn delete_group(
@@ -135,7 +148,7 @@ impl Shard {
             changes.map(|changes| self.apply(&id, changes, topics, now, out))
         };
         let results = vec![result(&id, None, deleted.err())];
-        self.answer(&id, call, Ok(Reply::DeleteGroup(v1::DeleteGroupsResponse { results })), out);
+        self.respond(&id, call, Ok(Reply::DeleteGroup(v1::DeleteGroupsResponse { results })), out);
     }
 }
 
@@ -170,8 +183,10 @@ fn describe(id: &GroupId, group: &Group, topics: &dyn ImageTopics) -> v1::GroupD
         partitions: partitions(group, topics),
         protocol_type: String::new(),
         uncommitted: Vec::new(),
+        has_hidden_topics: false,
         // Classic members leave the epoch as it is.
         never_joined: group.epoch.0 == 0 && group.empty_since.is_none(),
+        filter: group.filter.clone(),
     }
 }
 
@@ -201,21 +216,28 @@ fn describe_member(
     }
 }
 
+fn committed_partition(
+    name: &TopicName,
+    partition: PartitionId,
+    offset: &CommittedOffset,
+) -> v1::GroupPartition {
+    v1::GroupPartition {
+        topic: name.to_string(),
+        partition: partition.get(),
+        committed_offset: Some(offset.offset.get()),
+        metadata: offset.metadata.to_string(),
+        committed_at_ms: Some(offset.at.as_millis()),
+        ..v1::GroupPartition::default()
+    }
+}
+
 /// The partitions that have a committed offset or an owner.
 fn partitions(group: &Group, topics: &dyn ImageTopics) -> Vec<v1::GroupPartition> {
     let mut found: BTreeMap<(String, PartitionId), v1::GroupPartition> = BTreeMap::new();
     for ((name, partition), offset) in
         group.offsets.iter().filter(|((name, _), offset)| is_position(name, offset, topics))
     {
-        let told = v1::GroupPartition {
-            topic: name.to_string(),
-            partition: partition.get(),
-            committed_offset: Some(offset.offset.get()),
-            metadata: offset.metadata.to_string(),
-            committed_at_ms: Some(offset.at.as_millis()),
-            ..v1::GroupPartition::default()
-        };
-        found.insert((name.to_string(), *partition), told);
+        found.insert((name.to_string(), *partition), committed_partition(name, *partition, offset));
     }
     for (at, owner) in &group.owners {
         // A partition of a deleted topic has no name to report.

@@ -3,11 +3,10 @@
 use super::call::{CallId, WriteId};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
-use thalweg_core::ProducerId;
-use thalweg_core::group::GroupState;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::classic::ClassicGroup;
-use thalweg_core::group::{Attempt, Change, Group, Member, MemberEpoch, MemberId};
+use thalweg_group_rules::classic::ClassicGroup;
+use thalweg_group_rules::{Attempt, Change, Group, GroupState, Member};
+use thalweg_types::group::{MemberEpoch, MemberId};
+use thalweg_types::{ProducerId, TopicIdPartition};
 
 /// A group and the sessions of its members.
 #[derive(Debug, Default)]
@@ -21,7 +20,7 @@ pub(super) struct GroupEntry {
     /// The last commit of each partition by consumers that are not members. Used to ignore an older commit
     /// that arrives later.
     pub(super) outside_commits: BTreeMap<TopicIdPartition, Attempt>,
-    /// The last write of the group. Answers about the group wait until it is durable.
+    /// The last write of the group. Responses about the group wait until it is durable.
     pub(super) last_write: WriteId,
     /// When the next assignment is computed, if one is needed.
     pub(super) assign_at: Option<Duration>,
@@ -34,24 +33,24 @@ pub(super) struct GroupEntry {
 /// What only this coordinator knows about a member. A new owner of the shard starts with new sessions.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct MemberSession {
-    /// When the session expires. Does not count while a heartbeat is held or its answer waits for a write.
+    /// When the session expires. Does not count while a heartbeat is held or its response waits for a write.
     pub(super) expires_at: Duration,
     /// When the member is removed if it has not released its revoked partitions.
     pub(super) revoke_at: Option<Duration>,
     /// The partitions that the member must release.
     pub(super) revoking: BTreeMap<TopicIdPartition, MemberEpoch>,
-    /// The write with the revocation, until it is durable and an answer can be sent. The member's time to
+    /// The write with the revocation, until it is durable and a response can be sent. The member's time to
     /// release the partitions starts then.
     pub(super) revoked_by: Option<WriteId>,
     /// The heartbeat that is held until there is news.
     pub(super) held: Option<HeldHeartbeat>,
-    /// The number of answers to this member that wait for a write.
+    /// The number of responses to this member that wait for a write.
     pub(super) pending_replies: u32,
     /// Whether the caller cancelled the last heartbeat while it was held, and no other heartbeat came since.
     /// This happens when a process is killed and its connection breaks.
     pub(super) is_disconnected: bool,
     /// Whether to send the assignment once more with the next heartbeat. The member was sent it but has not
-    /// confirmed it, so the answer may have been lost.
+    /// confirmed it, so the response may have been lost.
     pub(super) resend_assignment: bool,
     /// Whether the member has not reported its partitions since it was sent its assignment.
     pub(super) unconfirmed: bool,
@@ -64,11 +63,11 @@ pub(super) struct MemberSession {
 /// A heartbeat that is held until there is news.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct HeldHeartbeat {
-    /// The call to answer.
+    /// The call to respond to.
     pub(super) call: CallId,
     /// The member epoch in the heartbeat.
     pub(super) epoch: MemberEpoch,
-    /// When to answer at the latest.
+    /// When to respond at the latest.
     pub(super) until: Duration,
 }
 

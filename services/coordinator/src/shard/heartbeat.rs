@@ -1,27 +1,26 @@
-//! Handles heartbeats: members join, stay, confirm their assignment and leave. Decides whether the answer is
+//! Handles heartbeats: members join, stay, confirm their assignment and leave. Decides whether the response is
 //! held.
 
 use super::call::{CallId, ClientOfCall, Now, Output, Rules};
 use super::group_entry::HeldHeartbeat;
 use super::pending_replies::PendingReply;
 use super::topics::ImageTopics;
-use super::{Shard, has_kafka_values, wire};
+use super::{Shard, wire};
 use std::time::Duration;
-use thalweg_core::ErrorCode;
-use thalweg_core::group::ids::MAX_ID_LEN;
-use thalweg_core::group::state::Partitions;
-use thalweg_core::group::{Current, GroupId, Heartbeat, HeartbeatAnswer, InstanceId, MemberEpoch, MemberId};
-use thalweg_core::metadata::command::Refusal;
+use thalweg_group_rules::{Current, Heartbeat, HeartbeatOutcome};
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1;
+use thalweg_types::group::ids::MAX_ID_LEN;
+use thalweg_types::group::{GroupId, InstanceId, MemberEpoch, MemberId, Partitions};
+use thalweg_types::{ErrorCode, Refusal};
 
 /// The heartbeat of a new member waits for the first assignment, for at least this time if necessary. The
 /// assignment takes only `assignment_delay`, so it comes before this time is over.
 const FIRST_ASSIGNMENT: Duration = Duration::from_secs(5);
-/// Maximum number of answers to one member that wait for a write. A member gives up on a call and sends
+/// Maximum number of responses to one member that wait for a write. A member gives up on a call and sends
 /// another one, so they would add up.
 const MAX_PENDING_REPLIES: u32 = 16;
-/// The most bytes of the ids above [`MAX_ID_LEN`] in a group or in a shard, so that their lists fit into an answer.
+/// The most bytes of the ids above [`MAX_ID_LEN`] in a group or in a shard, so that their lists fit into a response.
 const MAX_LONG_ID_BYTES: usize = 1 << 20;
 
 impl Shard {
@@ -35,14 +34,21 @@ impl Shard {
         out: &mut Output,
     ) {
         let rules = client.rules;
+        let applies_filter = request.applies_filter;
         let (group, beat, wait) = match wire::heartbeat(request, client, &self.config) {
             Ok(parsed) => parsed,
             Err(refusal) => return out.replies.push((call, Err(refusal))),
         };
+        if beat.epoch == MemberEpoch::JOIN
+            && !applies_filter
+            && let Err(refusal) = self.check_unfiltered(&group)
+        {
+            return self.respond(&group, call, Err(refusal), out);
+        }
         if rules == Rules::Kafka
             && let Err(refusal) = self.prepare_for_kafka(&group, &beat, topics, now, out)
         {
-            return self.answer(&group, call, Err(refusal), out);
+            return self.respond(&group, call, Err(refusal), out);
         }
         self.apply_heartbeat(call, (&group, &beat, wait), topics, now, out);
         self.return_to_classic(&group, topics, now, out);
@@ -65,7 +71,7 @@ impl Shard {
             let is_leaving = beat.epoch < MemberEpoch::JOIN;
             return if is_leaving { self.known_group(group).map(drop) } else { Ok(()) };
         }
-        if let Some(classic) = self.classic_members(group).filter(|_| has_kafka_values(topics)) {
+        if let Some(classic) = self.classic_members(group) {
             // A join that fails must not disturb the group.
             self.check_pattern(group, beat, topics)?;
             if let Some(caller) = &beat.reader {
@@ -106,17 +112,17 @@ impl Shard {
             self.check_size(group, &done.0, topics)?;
             Ok(done)
         });
-        let (changes, answer) = match outcome {
+        let (changes, response) = match outcome {
             Ok(outcome) => outcome,
-            Err(refusal) => return self.answer(group, call, Err(refusal), out),
+            Err(refusal) => return self.respond(group, call, Err(refusal), out),
         };
         let before = self.owned(group, &beat.member);
-        // The member has sent a new heartbeat, so answer the held one without news.
-        self.answer_held(group, &beat.member, false, topics, now, out);
+        // The member has sent a new heartbeat, so respond to the held one without news.
+        self.respond_to_held(group, &beat.member, false, topics, now, out);
         self.apply(group, changes, topics, now, out);
         match beat.epoch {
             MemberEpoch::LEAVE | MemberEpoch::LEAVE_FOR_NOW => {
-                self.left(group, beat, call, &answer, now, out)
+                self.left(group, beat, call, &response, now, out)
             }
             _ => self.stays(group, beat, call, wait, &before, topics, now, out),
         }
@@ -212,27 +218,28 @@ impl Shard {
         group: &GroupId,
         beat: &Heartbeat,
         call: CallId,
-        answer: &HeartbeatAnswer,
+        response: &HeartbeatOutcome,
         now: Now,
         out: &mut Output,
     ) {
-        // A static member that leaves for a while must come back before its session expires. The answer does
+        // A static member that leaves for a while must come back before its session expires. The response does
         // not extend the session.
         self.with_session(group, &beat.member, |session, member| {
             session.expires_at = now.mono.saturating_add(member.session_timeout);
         });
         let reply = Reply::Heartbeat(v1::HeartbeatResponse {
-            member_epoch: answer.epoch.0,
+            member_epoch: response.epoch.0,
             assignment: None,
             heartbeat_interval_ms: super::apply::millis(self.config.heartbeat_interval),
             assignment_step: None,
             session_timeout_ms: None,
+            filter: String::new(),
         });
         let after = self.last_write(group);
         self.replies.add(after, PendingReply { call, reply: Ok(reply), member: None }, out);
     }
 
-    /// Answers a member that joins or stays: at once if there is news, otherwise the heartbeat is held.
+    /// Responds to a member that joins or stays: at once if there is news, otherwise the heartbeat is held.
     #[expect(
         clippy::too_many_arguments,
         reason = "a step has a group, a member, the world, the time and the output"
@@ -252,7 +259,7 @@ impl Shard {
         let Some(member) = self.group(group).members.get(&beat.member) else { return };
         let (epoch, session_timeout) = (member.current.epoch, member.session_timeout);
         let revoking = member.current.revoking.clone();
-        // The answer with the revocation was lost. The member still reports the same partitions, and nothing
+        // The response with the revocation was lost. The member still reports the same partitions, and nothing
         // else would tell it soon.
         let unasked = !revoking.is_empty() && beat.heard.is_some_and(|heard| heard != member.current.step);
         let session = self.groups.get(group).and_then(|entry| entry.sessions.get(&beat.member));
@@ -277,16 +284,16 @@ impl Shard {
             wait = wait.max(FIRST_ASSIGNMENT);
         }
         if !revoking.is_empty() {
-            // The answer with the revocation may have been lost. A member that has not finished releasing
+            // The response with the revocation may have been lost. A member that has not finished releasing
             // looks the same.
             wait = wait.min(self.config.heartbeat_interval);
         }
         if news || wait.is_zero() || self.held.len() >= self.config.max_held {
-            // A member whose heartbeats are never held gets its assignment with each answer until it confirms
-            // it, because several answers may be lost.
+            // A member whose heartbeats are never held gets its assignment with each response until it confirms
+            // it, because several responses may be lost.
             let unsure = !news && unconfirmed && beat.has.is_none() && !has_nothing;
-            self.answer_heartbeat(group, &beat.member, call, other || unsure, topics, now, out);
-            // The member does not report its partitions. It may have missed the last answer, or it already
+            self.respond_to_heartbeat(group, &beat.member, call, other || unsure, topics, now, out);
+            // The member does not report its partitions. It may have missed the last response, or it already
             // has the partitions, as after a failover. Send the assignment once more at once; after that,
             // hold its heartbeats as usual.
             let again = beat.has.is_none() && resend_assignment && !joins && !moved;

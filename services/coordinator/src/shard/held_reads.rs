@@ -6,10 +6,10 @@ use super::timers::Timer;
 use super::topics::ImageTopics;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
-use thalweg_core::group::GroupId;
-use thalweg_core::group::offsets::unstable;
-use thalweg_core::{PartitionId, TopicName};
+use thalweg_group_rules::offsets::unstable;
 use thalweg_proto::v1;
+use thalweg_types::group::GroupId;
+use thalweg_types::{PartitionId, TopicName};
 use tonic_prost::prost::Message;
 
 /// Maximum number of bytes of all held requests in one shard.

@@ -1,17 +1,16 @@
-//! Takes the offsets that a mirror has copied from another cluster (ADR 63).
+//! Takes the offsets that a mirror has copied from another cluster (design/mirror.md).
 
 use super::call::{CallId, Now, Output, Rules};
 use super::topics::ImageTopics;
 use super::{Shard, wire};
 use std::collections::BTreeSet;
-use thalweg_core::group::{Change, Committer, Group};
-use thalweg_core::metadata::TopicImage;
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::metadata::mirror::Phase;
-use thalweg_core::{ErrorCode, PartitionId, Timestamp};
+use thalweg_group_rules::{Change, Committer, Group};
+use thalweg_metadata::TopicImage;
+use thalweg_metadata::mirror::Phase;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::{MirroredOffsets, RestoreOffsets};
 use thalweg_proto::v1;
+use thalweg_types::{ErrorCode, PartitionId, Refusal, Timestamp};
 
 /// An unchanged offset is committed again after this many milliseconds, so that it does not expire here.
 const RENEWAL_MS: i64 = 600_000;
@@ -57,7 +56,7 @@ impl Shard {
             results.push(result);
         }
         self.apply(&id, changes, topics, now, out);
-        self.answer(&id, call, Ok(Reply::CommitOffsets(v1::CommitOffsetsResponse { results })), out);
+        self.respond(&id, call, Ok(Reply::CommitOffsets(v1::CommitOffsetsResponse { results })), out);
     }
 }
 

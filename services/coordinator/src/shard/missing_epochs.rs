@@ -1,13 +1,14 @@
 //! Infers the leader epochs of stored offsets that have none.
 //!
-//! Brokers add the epoch to a commit. They cannot while neither the partition's leader nor a controller answers, and
+//! Brokers add the epoch to a commit. They cannot while neither the partition's leader nor a controller responds, and
 //! while the topic is a mirror or is being restored.
 
 use super::Shard;
 use super::call::{Now, Output};
 use super::topics::ImageTopics;
-use thalweg_core::group::{Change, CommittedOffset, Group, GroupId, OffsetEpoch, latest_record_epoch};
-use thalweg_core::{Offset, PartitionId, TopicName};
+use thalweg_group_rules::{Change, CommittedOffset, Group, OffsetEpoch, latest_record_epoch};
+use thalweg_types::group::GroupId;
+use thalweg_types::{Offset, PartitionId, TopicName};
 
 impl Shard {
     /// Gives offsets without an epoch that of their partition.

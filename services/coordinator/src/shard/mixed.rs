@@ -5,21 +5,22 @@ use super::{ImageTopics, Now, Output, Shard, wire};
 use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::classic::{
-    CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicRefusal, ConsumerAssignment, ConsumerSubscription,
-    Generation, Join, Sender, existing,
+use thalweg_group_rules::classic::{
+    ClassicGroup, ClassicJoinRequest, ClassicRefusal, ConsumerAssignment, ConsumerSubscription, Generation,
+    Sender, existing,
 };
-use thalweg_core::group::{Change, Group, GroupId, Heartbeat, Member, MemberEpoch, MemberId};
+use thalweg_group_rules::{Change, Group, Heartbeat, Member};
 use thalweg_proto::internal::v1::ClassicReply;
 use thalweg_proto::internal::v1::classic_call::Step;
+use thalweg_types::TopicIdPartition;
+use thalweg_types::group::{CONSUMER_PROTOCOL_TYPE, GroupId, MemberEpoch, MemberId};
 
 impl Shard {
     /// Handles a join. The member's epoch is its generation, and it is never the leader.
     pub(super) fn join_mixed(
         &mut self,
         id: &GroupId,
-        join: Join,
+        join: ClassicJoinRequest,
         topics: &dyn ImageTopics,
         now: Now,
         out: &mut Output,
@@ -227,7 +228,7 @@ impl Shard {
 }
 
 /// The id under which a member joins.
-fn joining_member(group: &Group, join: &Join) -> Result<MemberId, ClassicRefusal> {
+fn joining_member(group: &Group, join: &ClassicJoinRequest) -> Result<MemberId, ClassicRefusal> {
     let instance = join.member.instance.as_ref();
     if join.member_id.is_empty() {
         let must_confirm = join.confirms_member_id && instance.is_none();

@@ -17,15 +17,15 @@
 //!   advance at once. Other members advance with their next heartbeat.
 //! - **Several changes need only one assignment.** A group is assigned shortly after its epoch has changed
 //!   (`assignment_delay`).
-//! - **A session counts from the last answer.** It does not run while a heartbeat is held or its answer waits
+//! - **A session counts from the last response.** It does not run while a heartbeat is held or its response waits
 //!   for a write. The next owner of the shard gives every member a whole session.
 
 mod apply;
 mod call;
 mod classic;
-mod config;
 mod deleted_topics;
 mod describe;
+mod filter;
 mod group_entry;
 mod heartbeat;
 mod held_reads;
@@ -47,13 +47,14 @@ mod usage;
 mod wire;
 
 pub use call::{
-    CallId, ClientOfCall, Counts, Now, Output, QueueOrder, QueueResult, Rules, ShardCall, ShardId,
-    ShardRecord, WriteId,
+    CallId, ClientOfCall, Now, Output, QueueOrder, QueueResult, Rules, ShardCall, ShardId, ShardRecord,
+    WriteId,
 };
-pub use config::GroupConfig;
+pub use queues::QueueBudget;
 pub use size::record_bytes;
 pub use topics::{ClusterTopics, ImageTopics, Patterns};
 
+use crate::config::GroupConfig;
 use group_entry::GroupEntry;
 use held_reads::HeldReads;
 use pending_replies::{PendingReplies, PendingReply};
@@ -61,14 +62,13 @@ use queues::Queues;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::group::records::RecordError;
-use thalweg_core::group::{Group, GroupId, GroupRecord, MemberId, TRANSACTION_END, decode_transaction_end};
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::metadata::features::KAFKA_VALUES_LEVEL;
-use thalweg_core::queue::QueueRecord;
-use thalweg_core::{ErrorCode, PartitionId, TopicName};
+use thalweg_group_rules::{Group, GroupRecord, TRANSACTION_END, decode_transaction_end};
+use thalweg_metadata::MetadataImage;
 use thalweg_proto::internal::v1::group_reply::Reply;
+use thalweg_queue_rules::QueueRecord;
+use thalweg_types::group::{GroupId, MemberId};
+use thalweg_types::shard::RecordError;
+use thalweg_types::{ErrorCode, PartitionId, Refusal, TopicName};
 use timers::Timers;
 use transactions::Transactions;
 
@@ -237,7 +237,7 @@ impl Shard {
             ShardCall::ForMember { group, member, caller, commit } => {
                 match self.check_owner(&group, &caller, &member, None) {
                     Ok(()) => self.handle_by(rules, id, *commit, topics, now, out),
-                    Err(refusal) => self.answer(&group, id, Err(refusal), out),
+                    Err(refusal) => self.respond(&group, id, Err(refusal), out),
                 }
             }
             ShardCall::EndOffsetTransactions(markers) => {
@@ -252,6 +252,7 @@ impl Shard {
             ShardCall::DescribeOffsets(group) => self.describe_offsets(id, &group, topics, out),
             ShardCall::DeleteGroup(request) => self.delete_group(id, &request, topics, now, out),
             ShardCall::DeleteOffsets(request) => self.delete_offsets(id, &request, rules, topics, now, out),
+            ShardCall::ConfigureGroup(request) => self.configure_group(id, request, topics, now, out),
             ShardCall::Cancel => {
                 self.cancel(id, now);
                 self.take_read(id);
@@ -293,8 +294,8 @@ impl Shard {
     /// sessions of these members begin now.
     pub fn durable(&mut self, upto: WriteId, now: Now, out: &mut Output) {
         self.queues.durable(upto, now, out);
-        for answer in self.replies.durable(upto) {
-            if let Some((group, member)) = &answer.member {
+        for response in self.replies.durable(upto) {
+            if let Some((group, member)) = &response.member {
                 self.with_session(group, member, |session, member| {
                     session.pending_replies = session.pending_replies.saturating_sub(1);
                     session.expires_at = now.mono.saturating_add(member.session_timeout);
@@ -303,12 +304,12 @@ impl Shard {
                     }
                 });
             }
-            out.replies.push((answer.call, answer.reply));
+            out.replies.push((response.call, response.reply));
         }
     }
 
     /// Replies to a call about a group once the group's last write is durable.
-    fn answer(&mut self, group: &GroupId, call: CallId, reply: Result<Reply, Refusal>, out: &mut Output) {
+    fn respond(&mut self, group: &GroupId, call: CallId, reply: Result<Reply, Refusal>, out: &mut Output) {
         let after = self.last_write(group);
         self.replies.add(after, PendingReply { call, reply, member: None }, out);
     }
@@ -324,9 +325,4 @@ impl Shard {
         static NOTHING: std::sync::LazyLock<Group> = std::sync::LazyLock::new(Group::default);
         self.groups.get(id).map_or(&NOTHING, |entry| &entry.group)
     }
-}
-
-/// Whether every coordinator of the cluster understands the records that only Kafka's clients cause.
-fn has_kafka_values(topics: &dyn ImageTopics) -> bool {
-    topics.image().feature_level() >= KAFKA_VALUES_LEVEL
 }

@@ -4,19 +4,16 @@ use super::call::{CallId, Now, Output, Rules};
 use super::held_reads::HeldRead;
 use super::topics::ImageTopics;
 use super::transactions::Transaction;
-use super::{Shard, has_kafka_values, wire};
+use super::{Shard, wire};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::classic::ClassicGroup;
-use thalweg_core::group::offsets::unstable;
-use thalweg_core::group::{
-    Attempt, Change, CommittedOffset, Committer, Group, GroupId, MemberEpoch, PendingOffset,
-};
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicName};
+use thalweg_group_rules::classic::ClassicGroup;
+use thalweg_group_rules::offsets::unstable;
+use thalweg_group_rules::{Attempt, Change, CommittedOffset, Committer, Group, PendingOffset};
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1;
+use thalweg_types::group::{GroupId, MemberEpoch};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Refusal, TopicIdPartition, TopicName};
 
 /// Whether the offset belongs to the topic that has this name now, and not to a deleted one. Offsets of the
 /// deleted topic are kept: they show that the group has read it.
@@ -66,6 +63,11 @@ impl Shard {
             Err(refusal) => return out.replies.push((call, Err(refusal))),
         };
         let allowed = transaction.map_or(Ok(()), |transaction| self.transactions.check(transaction));
+        // Such a consumer may have chosen its partitions itself, and has then read all records.
+        let allowed = allowed.and_then(|()| match rules {
+            Rules::Kafka if by == Committer::Outside => self.check_unfiltered(&group),
+            _ => Ok(()),
+        });
         // Some of Kafka's clients never name a member in a transaction.
         let needs_no_member = transaction.is_some_and(|transaction| transaction.last_marker.is_some());
         let allowed = allowed.and_then(|()| match by {
@@ -75,7 +77,7 @@ impl Shard {
         let allowed = allowed.and_then(|by| self.room_for_group(&group).map(|()| by));
         let by = match allowed {
             Ok(by) => by,
-            Err(refusal) => return self.answer(&group, call, Err(refusal), out),
+            Err(refusal) => return self.respond(&group, call, Err(refusal), out),
         };
         let number = request.commit_life.zip(request.commit_number);
         let attempt = number.map(|(life, number)| Attempt { life, number });
@@ -97,12 +99,12 @@ impl Shard {
             results.push(v1::CommitResult { topic, partition, error });
         }
         self.apply(&group, changes, topics, now, out);
-        let answer = v1::CommitOffsetsResponse { results };
+        let response = v1::CommitOffsetsResponse { results };
         let reply = match transaction {
-            None => Reply::CommitOffsets(answer),
-            Some(_) => Reply::CommitTransactionOffsets(answer),
+            None => Reply::CommitOffsets(response),
+            Some(_) => Reply::CommitTransactionOffsets(response),
         };
-        self.answer(&group, call, Ok(reply), out);
+        self.respond(&group, call, Ok(reply), out);
     }
 
     /// Checks whether the caller may commit at all. Returns [`Committer::Outside`] if it may for every partition.
@@ -203,7 +205,7 @@ impl Shard {
                 format!("an offset's metadata has at most {} bytes", self.config.max_offset_metadata);
             return Err(wire::invalid("metadata", message));
         }
-        if wanted.offset < 0 && !(rules == Rules::Kafka && has_kafka_values(topics)) {
+        if wanted.offset < 0 && rules != Rules::Kafka {
             return Err(wire::invalid("offset", "an offset is 0 or more"));
         }
         let offset = CommittedOffset {
@@ -240,7 +242,7 @@ impl Shard {
         Ok((TopicIdPartition { topic, partition }, change))
     }
 
-    /// Answers with committed offsets. If a caller that is going to read asks for an offset that is part of
+    /// Responds with committed offsets. If a caller that is going to read asks for an offset that is part of
     /// an open transaction, it waits until the transaction has ended, at most until its time is over.
     pub(super) fn fetch_offsets(
         &mut self,
@@ -263,7 +265,7 @@ impl Shard {
                 return self.hold_read(group, call, HeldRead { request, rules, until, waits_for }, now, out);
             }
         };
-        self.answer(&group, call, reply, out);
+        self.respond(&group, call, reply, out);
     }
 
     fn find_offsets(
@@ -273,6 +275,11 @@ impl Shard {
         rules: Rules,
         topics: &dyn ImageTopics,
     ) -> Result<Vec<v1::CommittedOffset>, Unreadable> {
+        // A consumer that chooses its partitions asks like this before it reads. Mirrors and most tools ask for all
+        // topics.
+        if rules == Rules::Kafka && !request.topics.is_empty() {
+            self.check_unfiltered(id)?;
+        }
         let group = self.group(id);
         // Some of Kafka's clients name a classic member. Kafka does not check that.
         let is_unchecked = rules == Rules::Kafka && group.epoch == MemberEpoch::JOIN;
@@ -348,7 +355,7 @@ impl Shard {
         }
         if found.iter().any(|((name, _), offset)| !is_shown(name, offset)) {
             // The topic was created again, and the group will start from its beginning. Or this coordinator's
-            // image is older than the one with which the offset was committed. Neither answer would be safe
+            // image is older than the one with which the offset was committed. Neither response would be safe
             // until that is clear. The caller may have no right to see the topic's name.
             let message = "the coordinator does not know yet whether a topic of the group was created again";
             return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message).into());
@@ -396,7 +403,7 @@ impl Shard {
         });
         let (read, named) = match named {
             Ok(named) => named,
-            Err(refusal) => return self.answer(&group, call, Err(refusal), out),
+            Err(refusal) => return self.respond(&group, call, Err(refusal), out),
         };
         let there = |at: &(TopicName, PartitionId)| self.group(&group).offsets.contains_key(at);
         let named: BTreeSet<_> = named.into_iter().filter(there).collect();
@@ -408,7 +415,7 @@ impl Shard {
             v1::CommitResult { topic: at.0.to_string(), partition: at.1.get(), error }
         };
         let results = named.union(&read).map(result).collect();
-        self.answer(&group, call, Ok(Reply::DeleteOffsets(v1::DeleteOffsetsResponse { results })), out);
+        self.respond(&group, call, Ok(Reply::DeleteOffsets(v1::DeleteOffsetsResponse { results })), out);
     }
 
     /// The topics whose offsets cannot be deleted, because members read them.

@@ -2,9 +2,9 @@
 
 use super::call::{CallId, Output, WriteId};
 use std::collections::BTreeMap;
-use thalweg_core::group::{GroupId, MemberId};
-use thalweg_core::metadata::command::Refusal;
 use thalweg_proto::internal::v1::group_reply::Reply;
+use thalweg_types::Refusal;
+use thalweg_types::group::{GroupId, MemberId};
 
 /// One reply.
 #[derive(Debug)]
@@ -13,7 +13,7 @@ pub(super) struct PendingReply {
     pub(super) call: CallId,
     /// The result.
     pub(super) reply: Result<Reply, Refusal>,
-    /// The member whose heartbeat is answered. Its session begins when the answer is sent.
+    /// The member whose heartbeat gets this response. Its session begins when the response is sent.
     pub(super) member: Option<(GroupId, MemberId)>,
 }
 
@@ -50,13 +50,13 @@ impl PendingReplies {
     }
 
     /// Outputs the reply if write `after` is durable, otherwise holds it. Returns whether it is held.
-    pub(super) fn add(&mut self, after: WriteId, answer: PendingReply, out: &mut Output) -> bool {
+    pub(super) fn add(&mut self, after: WriteId, response: PendingReply, out: &mut Output) -> bool {
         if after <= self.durable {
-            out.replies.push((answer.call, answer.reply));
+            out.replies.push((response.call, response.reply));
             return false;
         }
-        self.waiting_bytes += reply_bytes(&answer);
-        self.waiting.entry(after).or_default().push(answer);
+        self.waiting_bytes += reply_bytes(&response);
+        self.waiting.entry(after).or_default().push(response);
         true
     }
 
@@ -71,7 +71,7 @@ impl PendingReplies {
     }
 }
 
-fn reply_bytes(answer: &PendingReply) -> usize {
-    let reply = answer.reply.as_ref().ok().filter(|reply| reply.is_read_only());
+fn reply_bytes(response: &PendingReply) -> usize {
+    let reply = response.reply.as_ref().ok().filter(|reply| reply.is_read_only());
     reply.map_or(0, Reply::held_bytes)
 }

@@ -1,18 +1,18 @@
-//! Takes saved offsets from a broker, and holds consumers back until then (ADR 55).
+//! Takes saved offsets from a broker, and holds consumers back until then (design/tiering.md).
 
 use super::call::{CallId, Now, Output, Rules};
 use super::topics::ImageTopics;
 use super::{Shard, wire};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use thalweg_core::group::classic::ClassicGroup;
-use thalweg_core::group::{Change, Committer, Group, GroupId};
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::metadata::{OffsetsWait, TopicImage};
-use thalweg_core::{ErrorCode, PartitionId, TopicName};
+use thalweg_group_rules::classic::ClassicGroup;
+use thalweg_group_rules::{Change, Committer, Group};
+use thalweg_metadata::{OffsetsWait, TopicImage};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1;
+use thalweg_types::group::GroupId;
+use thalweg_types::{ErrorCode, PartitionId, Refusal, TopicName};
 
 impl Shard {
     /// Commits those of the offsets for which the group waits, also if it has members. The others count as
@@ -65,7 +65,7 @@ impl Shard {
             self.remove_members(&group, &members, topics, now, out);
         }
         self.apply(&group, changes, topics, now, out);
-        self.answer(&group, call, Ok(Reply::CommitOffsets(v1::CommitOffsetsResponse { results })), out);
+        self.respond(&group, call, Ok(Reply::CommitOffsets(v1::CommitOffsetsResponse { results })), out);
     }
 
     pub(super) fn check_restore(

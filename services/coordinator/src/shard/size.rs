@@ -1,12 +1,13 @@
 //! Limits the size of records. A record that does not fit into a batch could never be written.
 
-use super::Shard;
 use super::call::ShardRecord;
 use super::topics::ImageTopics;
-use super::wire;
-use thalweg_core::group::ids::MAX_KAFKA_ID_LEN;
-use thalweg_core::group::{Change, GroupId, GroupRecord, OFFSETS_TOPIC};
-use thalweg_core::metadata::command::Refusal;
+use super::{Shard, wire};
+use thalweg_group_rules::{Change, GroupRecord};
+use thalweg_types::Refusal;
+use thalweg_types::group::GroupId;
+use thalweg_types::group::ids::MAX_KAFKA_ID_LEN;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
 
 /// Overhead of a batch with one record, including the growth of a batch that does not compress.
 const BATCH_SLACK: usize = 8 * 1024;
@@ -32,7 +33,7 @@ pub(super) fn bytes_at_most(change: &Change) -> usize {
             Change::Pending(_, _, pending) => {
                 pending.as_ref().map_or(0, |pending| pending.offset.metadata.len())
             }
-            Change::Group(_) => 0,
+            Change::Group(value) => value.as_ref().map_or(0, |value| value.filter.len()),
             Change::Classic(generation) => generation.as_ref().map_or(0, |generation| generation.bytes()),
             Change::Member(_, None) | Change::Target(_, None) | Change::Current(_, None) => 0,
             Change::Member(_, Some(value)) => {
@@ -105,9 +106,9 @@ pub fn record_bytes(record: &ShardRecord) -> usize {
 mod tests {
     use super::*;
     use std::collections::BTreeMap;
-    use thalweg_core::group::assignor::TopicIdPartition;
-    use thalweg_core::group::{Current, MemberEpoch, MemberId};
-    use thalweg_core::{PartitionId, TopicId};
+    use thalweg_group_rules::Current;
+    use thalweg_types::group::{MemberEpoch, MemberId};
+    use thalweg_types::{PartitionId, TopicId, TopicIdPartition};
 
     #[test]
     fn the_cheap_bound_is_never_below_the_encoded_size() {

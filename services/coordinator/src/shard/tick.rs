@@ -8,10 +8,11 @@ use super::topics::ImageTopics;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::TopicName;
-use thalweg_core::group::{Change, Group, GroupId, GroupState, MemberId};
-use thalweg_core::metadata::TopicImage;
-use thalweg_core::topic_changes::KnownTopic;
+use thalweg_group_rules::{Change, Group, GroupState};
+use thalweg_metadata::TopicImage;
+use thalweg_types::TopicName;
+use thalweg_types::group::{GroupId, MemberId};
+use thalweg_types::topic_changes::KnownTopic;
 
 impl Shard {
     /// Starts the shard after it is loaded. Every member gets a whole session from now. Call
@@ -132,11 +133,11 @@ impl Shard {
             return true;
         }
         if session.held.as_ref().is_some_and(|held| held.until <= now.mono) {
-            // Repeat a revocation or an unconfirmed assignment, because the answer with it may have been
+            // Repeat a revocation or an unconfirmed assignment, because the response with it may have been
             // lost.
             let whole = session.unconfirmed || !session.revoking.is_empty();
             let resend_assignment = session.resend_assignment;
-            self.answer_held(group, id, whole, topics, now, out);
+            self.respond_to_held(group, id, whole, topics, now, out);
             self.with_session(group, id, |session, _| session.resend_assignment = resend_assignment);
             return false;
         }
@@ -218,10 +219,6 @@ impl Shard {
     fn expire_offsets(&mut self, topics: &dyn ImageTopics, now: Now, out: &mut Output) {
         let mut known: BTreeMap<TopicName, Option<KnownTopic>> = BTreeMap::new();
         let is_crowded = self.offsets > self.config.max_offsets / 2;
-        let deleted = std::mem::take(&mut self.deleted_topics);
-        let may_be_set_aside = |name: &TopicName| {
-            topics.image().was_recovered() && topics.topic(name).is_none() && !deleted.contains(name)
-        };
         let ids: Vec<GroupId> = self.groups.keys().cloned().collect();
         for id in ids {
             let group = self.group(&id);
@@ -235,7 +232,8 @@ impl Shard {
                 match topic {
                     Some(topic) if !offset.is_of(topic.id) => drop(former.insert(name.clone())),
                     Some(_) => {}
-                    None if may_be_set_aside(name) || self.keeps_for_undelete(offset, topics.image()) => {}
+                    None if self.may_be_set_aside(name, topics)
+                        || self.keeps_for_undelete(offset, topics.image()) => {}
                     None => drop(gone.insert(name.clone())),
                 }
             }
@@ -259,7 +257,6 @@ impl Shard {
             };
             self.apply(&id, expired, topics, now, out);
         }
-        self.deleted_topics = deleted;
         self.deleted_topics.retain(|name| matches!(known.get(name), Some(None)));
     }
 

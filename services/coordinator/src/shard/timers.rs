@@ -3,7 +3,7 @@
 use super::call::CallId;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use thalweg_core::group::{GroupId, MemberId};
+use thalweg_types::group::{GroupId, MemberId};
 
 /// What to do when a timer fires.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,11 +19,11 @@ pub(super) enum Timer {
     Member(GroupId, MemberId),
     /// Check the times of a group with the classic protocol.
     Classic(GroupId),
-    /// Answer a read that has waited too long for offsets of an open transaction.
+    /// Respond to a read that has waited too long for offsets of an open transaction.
     Read(CallId),
     /// Check a queue.
     Queue(GroupId),
-    /// Answer a call that has waited in vain for records of a queue.
+    /// Respond to a call that has waited in vain for records of a queue.
     Waiter(CallId),
 }
 

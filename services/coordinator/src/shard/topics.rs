@@ -4,12 +4,12 @@ use parking_lot::Mutex;
 use regex::bytes::{Regex, RegexBuilder};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use thalweg_core::access::{Operation, Reader, Resource};
-use thalweg_core::group::heartbeat::MAX_PATTERN;
-use thalweg_core::group::{TopicLookup, TopicSpec};
-use thalweg_core::metadata::{MetadataImage, TopicImage};
-use thalweg_core::pattern::from_re2_for_ascii;
-use thalweg_core::{TopicId, TopicName};
+use thalweg_group_rules::heartbeat::MAX_PATTERN;
+use thalweg_group_rules::{TopicLookup, TopicSpec};
+use thalweg_metadata::{MetadataImage, TopicImage};
+use thalweg_types::access::{Operation, Reader, Resource};
+use thalweg_types::pattern::from_re2_for_ascii;
+use thalweg_types::{TopicId, TopicName};
 
 /// Maximum size in bytes of a compiled pattern and of its match cache.
 const MAX_COMPILED_BYTES: usize = 64 * 1024;
@@ -18,15 +18,16 @@ const MAX_NESTING: u32 = 50;
 /// Maximum number of compiled patterns in the cache. When it is full, it is cleared.
 const MAX_PATTERNS: usize = 100;
 
-/// Access to topics for a shard.
+/// A shard's view of the topics. All methods, including those of [`TopicLookup`], must describe the one
+/// metadata image that [`image`](Self::image) returns, and must not do I/O.
 pub trait ImageTopics: TopicLookup {
-    /// Checks a pattern.
+    /// Checks that a member may subscribe with this pattern.
     ///
     /// Errors: a sentence that explains the problem.
     fn check_pattern(&self, pattern: &str) -> Result<(), String>;
-    /// The name and racks of a topic.
+    /// The name and racks of a topic. `None` if the image has no such topic.
     fn spec(&self, id: TopicId) -> Option<TopicSpec>;
-    /// The name of a topic.
+    /// The name of a topic. `None` if the image has no such topic.
     fn name(&self, id: TopicId) -> Option<TopicName>;
     /// The metadata image.
     fn image(&self) -> &Arc<MetadataImage>;

@@ -8,19 +8,18 @@
 //! The transaction has ended as soon as its `TransactionEnd` is in the log. If the records after it are
 //! missing, the next owner of the shard writes them before it handles calls.
 
-use super::Shard;
 use super::call::{CallId, Now, Output, Rules, ShardRecord};
 use super::pending_replies::PendingReply;
 use super::topics::ImageTopics;
-use super::wire;
+use super::{Shard, wire};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use thalweg_core::group::{GroupId, PendingOffset, TransactionEnd};
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::transaction::EndMarker;
-use thalweg_core::{ErrorCode, ProducerEpoch, ProducerId, Timestamp};
+use thalweg_group_rules::{PendingOffset, TransactionEnd};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_reply::Reply;
+use thalweg_types::group::GroupId;
+use thalweg_types::transaction::EndMarker;
+use thalweg_types::{ErrorCode, ProducerEpoch, ProducerId, Refusal, Timestamp};
 
 /// How long the end of a producer's last transaction is remembered. A request takes much less time to arrive.
 const END_RETENTION: Duration = Duration::from_secs(24 * 3600);
@@ -191,7 +190,7 @@ impl Shard {
         self.replies.add(after, PendingReply { call, reply: Ok(reply), member: None }, out);
     }
 
-    /// Answers with the marker that would abort each transaction with pending offsets.
+    /// Responds with the marker that would abort each transaction with pending offsets.
     pub(super) fn list_offset_transactions(&self, call: CallId, out: &mut Output) {
         let of_producer = |id: &ProducerId| {
             let open = self.open_offsets(*id).map(|pending| (pending.producer_epoch, pending.last_marker));

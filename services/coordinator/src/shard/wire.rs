@@ -1,25 +1,22 @@
 //! Converts and checks requests, and builds responses.
 
 use super::call::{ClientOfCall, Rules};
-use super::config::GroupConfig;
 use super::topics::ImageTopics;
+use crate::config::GroupConfig;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::access::Reader;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::heartbeat::MAX_TOPICS;
-use thalweg_core::group::state::Partitions;
-use thalweg_core::group::{
-    Attempt, CommittedOffset, Committer, GroupId, GroupState, Heartbeat, InstanceId, MemberEpoch, MemberId,
-    OffsetEpoch, Subscription,
-};
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::metadata::limits::MAX_RACK_LEN;
-use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{ErrorCode, PartitionId, ProducerEpoch, ProducerId, TopicId, TopicName};
+use thalweg_group_rules::heartbeat::MAX_TOPICS;
+use thalweg_group_rules::{Attempt, CommittedOffset, Committer, GroupState, Heartbeat, OffsetEpoch};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::Reader;
+use thalweg_types::group::{GroupId, InstanceId, MemberEpoch, MemberId, Partitions, Subscription};
+use thalweg_types::limits::MAX_RACK_LEN;
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{
+    ErrorCode, PartitionId, ProducerEpoch, ProducerId, Refusal, TopicId, TopicIdPartition, TopicName,
+};
 
 /// Maximum number of topic names that a description contains for each subscription.
 const MAX_TOLD_TOPICS: usize = 100;

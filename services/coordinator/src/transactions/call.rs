@@ -1,19 +1,18 @@
 //! The calls to a shard of transactions, and their conversion from messages.
 
-use super::config::{DEFAULT_TIMEOUT, TransactionConfig};
-use crate::serving::ShardRequest;
+use crate::config::{DEFAULT_TIMEOUT, TransactionConfig};
+use crate::machine::ShardRequest;
 use crate::shard::Rules;
 use std::time::Duration;
-use thalweg_core::transaction::records::partitions_bytes;
-use thalweg_core::transaction::{
-    Init, Join, Outcome, ProducerIdentity, TopicIds, TransactionPartitions, TransactionalId, WriteReport,
-};
-use thalweg_core::{
-    ErrorCode, MetadataVersion, PartitionId, ProducerEpoch, ProducerId, TopicId, TopicName, TopicPartition,
-};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call as WireCall;
 use thalweg_proto::{ApiError, v1};
+use thalweg_transaction_rules::records::partitions_bytes;
+use thalweg_transaction_rules::{Init, Join, ProducerIdentity, TopicIds, TransactionPartitions, WriteReport};
+use thalweg_types::transaction::{Outcome, TransactionalId};
+use thalweg_types::{
+    ErrorCode, MetadataVersion, PartitionId, ProducerEpoch, ProducerId, TopicId, TopicName, TopicPartition,
+};
 
 /// The longest time that markers wait, whatever a leader asks for.
 const MAX_MARKER_DELAY: Duration = Duration::from_secs(1);
@@ -30,7 +29,7 @@ pub enum TransactionCall {
     List(v1::ListTransactionsRequest),
     /// Asks for the outcomes of transactions that are open in partitions.
     FindOutcomes(Vec<OpenTransaction>),
-    /// What became of markers. Has no answer.
+    /// What became of markers. Has no response.
     Marked(Vec<Marked>),
 }
 
@@ -54,8 +53,8 @@ pub enum IdCall {
     Join(Join),
     /// Asks whether partitions are part of a transaction.
     Verify(Join),
-    /// Tells what has become of writes of this producer's transaction.
-    Report(ProducerIdentity, WriteReport),
+    /// Tells what has become of writes of this producer's transaction. Without a producer, of the current one.
+    Report(Option<ProducerIdentity>, WriteReport),
     /// `TransactionService.EndTransaction`.
     End(End),
     /// `TransactionService.AbortTransaction`.
@@ -89,8 +88,8 @@ pub struct End {
     pub leader: LeaderMarkers,
     /// Set if the producer keeps its epoch: the number of its last marker while the transaction was open.
     pub open_after: Option<i32>,
-    /// Set if refused writes prevent a commit: the version of those that the caller has found replaced.
-    pub replaced_version: Option<u32>,
+    /// Whether a refused write that is not replaced prevents a commit.
+    pub needs_all_writes: bool,
     /// Kafka does not commit a transaction that has no partition.
     pub rules: Rules,
 }
@@ -186,7 +185,7 @@ pub fn parse(
             fresh_producer_id,
             leader_markers,
             open_after,
-            replaced_version,
+            needs_all_writes,
         }) => {
             let request = request.unwrap_or_default();
             let outcome = match request.outcome() {
@@ -200,11 +199,11 @@ pub fn parse(
             let fresh = ProducerId(fresh_producer_id);
             let leader = leader_markers.as_ref().map(of_leader).transpose()?.unwrap_or_default();
             let end =
-                End { who, outcome, fresh, trace_context: None, leader, open_after, replaced_version, rules };
+                End { who, outcome, fresh, trace_context: None, leader, open_after, needs_all_writes, rules };
             (request.transactional_id, IdCall::End(end))
         }
         WireCall::ReportWrites(request) => {
-            let who = identity(request.producer_id, request.producer_epoch)?;
+            let who = request.producer_id.map(|id| identity(id, request.producer_epoch)).transpose()?;
             let report = WriteReport {
                 refused: request.refused.into_iter().map(Into::into).collect(),
                 accepted: request.accepted.into_iter().map(Into::into).collect(),

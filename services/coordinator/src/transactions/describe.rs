@@ -1,19 +1,20 @@
 //! Lists and describes transactional ids.
 
 use super::TransactionShard;
-use super::entry::Entry;
+use super::entry::TransactionEntry;
 use crate::shard::{CallId, Now};
 use std::collections::BTreeMap;
-use thalweg_core::transaction::{TransactionMetadata, TransactionState, TransactionalId};
-use thalweg_core::{ErrorCode, TopicName};
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::{ApiError, v1};
+use thalweg_transaction_rules::{TransactionMetadata, TransactionState};
+use thalweg_types::transaction::TransactionalId;
+use thalweg_types::{ErrorCode, TopicName};
 
 /// Maximum number of ids in one list. Brokers take a list of this length for one that has a next page.
 pub const MAX_LISTED: usize = 10_000;
 
 impl TransactionShard {
-    /// Answered at once, even if the log accepts no writes, so that operators can see the transactions then.
+    /// Responds at once, even if the log accepts no writes, so that operators can see the transactions then.
     pub(super) fn list(&mut self, call: CallId, request: &v1::ListTransactionsRequest, now: Now) {
         let is_wanted = |state: v1::TransactionState, listing: &v1::TransactionListing| {
             let is_state = request.states.is_empty() || request.states.contains(&(state as i32));
@@ -71,7 +72,7 @@ impl TransactionShard {
 }
 
 /// The partitions of an open transaction, or those of a decided one that do not have their marker yet.
-fn partitions(entry: &Entry, metadata: &TransactionMetadata) -> Vec<v1::TopicPartitions> {
+fn partitions(entry: &TransactionEntry, metadata: &TransactionMetadata) -> Vec<v1::TopicPartitions> {
     let mut topics: BTreeMap<&TopicName, Vec<i32>> = BTreeMap::new();
     if metadata.state.decided().is_some() {
         for at in &entry.unmarked {

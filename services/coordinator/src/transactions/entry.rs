@@ -5,16 +5,16 @@ use super::trace::TracedStep;
 use crate::shard::{CallId, WriteId};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
-use thalweg_core::transaction::records::partitions_bytes;
-use thalweg_core::transaction::{TransactionMetadata, TransactionPartitions, TransactionState};
-use thalweg_core::{Timestamp, TopicPartition};
+use thalweg_transaction_rules::records::partitions_bytes;
+use thalweg_transaction_rules::{TransactionMetadata, TransactionPartitions, TransactionState};
+use thalweg_types::{Timestamp, TopicPartition};
 
 /// A transactional id.
 #[derive(Debug, Default)]
-pub(super) struct Entry {
+pub(super) struct TransactionEntry {
     /// The state. `None`: the id has expired, and its tombstone is not durable yet.
     pub(super) state: Option<TransactionMetadata>,
-    /// The last write of the id. Answers about the id wait until it is durable.
+    /// The last write of the id. Responses about the id wait until it is durable.
     pub(super) last_write: WriteId,
     /// The partitions that do not have the marker of the decided transaction yet.
     pub(super) unmarked: BTreeSet<TopicPartition>,
@@ -50,7 +50,7 @@ pub(super) struct EarlyTransaction {
     pub(super) started_at: Timestamp,
 }
 
-impl Entry {
+impl TransactionEntry {
     /// When the open transaction began.
     pub(super) fn open_since(&self) -> Option<Timestamp> {
         let state = self.state.as_ref().filter(|state| state.state == TransactionState::Ongoing)?;

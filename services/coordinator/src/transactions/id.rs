@@ -2,24 +2,22 @@
 
 use super::call::{End, IdCall, Marked};
 use super::entry::{EarlyTransaction, timeout};
+use super::marker_order::{MarkerOrder, to_message};
 use super::trace::TracedStep;
 use super::{AfterWrite, TransactionShard, concurrent};
-use crate::markers::{MarkerOrder, to_message};
-use crate::shard::Rules;
-use crate::shard::{CallId, Now, WriteId};
+use crate::shard::{CallId, Now, Rules, WriteId};
 use std::time::Duration;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::metadata::features::MARKER_HISTORY_LEVEL;
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::transaction::{
-    Answer, Decision, EpochChange, Join, Outcome, ProducerIdentity, TransactionMetadata,
-    TransactionPartitions, TransactionState, TransactionalId, requests,
-};
-use thalweg_core::{ErrorCode, TopicName, TopicPartition};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1;
+use thalweg_transaction_rules::{
+    Decision, EpochChange, Join, ProducerIdentity, TransactionMetadata, TransactionPartitions,
+    TransactionResponse, TransactionState, requests,
+};
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::transaction::{Outcome, TransactionalId};
+use thalweg_types::{ErrorCode, Refusal, TopicName, TopicPartition};
 
 /// How long the record waits that a transaction is complete. If the next transaction begins before that, the
 /// record is not needed.
@@ -30,8 +28,8 @@ impl TransactionShard {
         match &call {
             IdCall::Join(Join { who, .. })
             | IdCall::Verify(Join { who, .. })
-            | IdCall::Report(who, _)
             | IdCall::End(End { who, .. }) => self.assume_begun(id, Some(*who), now),
+            IdCall::Report(who, _) => self.assume_begun(id, *who, now),
             IdCall::Init(_) | IdCall::Abort => self.assume_begun(id, None, now),
             IdCall::Describe => {}
         }
@@ -46,10 +44,10 @@ impl TransactionShard {
         }
         self.abort_if_recreated(id, &call, now);
         let known = self.ids.get(id).and_then(|entry| entry.state.as_ref());
-        if let IdCall::End(End { who, outcome: Outcome::Commit, replaced_version: Some(version), .. }) = &call
-            && let Some(refused) = requests::refused_writes(known, *who, *version)
+        if let IdCall::End(End { who, outcome: Outcome::Commit, needs_all_writes: true, .. }) = &call
+            && let Some(cause) = requests::missing_write(known, *who)
         {
-            let reply = Reply::RefusedWrites(refused.into());
+            let reply = Reply::RefusedWrites(internal::RefusedWrites { cause });
             return self.reply(id, call_id, Ok(reply), now);
         }
         let decided = match &call {
@@ -75,7 +73,7 @@ impl TransactionShard {
             IdCall::Describe => return self.describe(id, call_id, now),
         };
         let decided = decided.and_then(|decision| self.check_room(id, decision));
-        let Decision { next, answer } = match decided {
+        let Decision { next, response } = match decided {
             Ok(decision) => decision,
             Err(refusal) => return self.reply(id, call_id, Err(refusal), now),
         };
@@ -86,23 +84,22 @@ impl TransactionShard {
             self.store(id, next, now);
             self.trace(id, &call, now);
         }
-        match answer {
-            Answer::Producer(identity) => {
+        match response {
+            TransactionResponse::Producer(identity) => {
                 let reply = reply(&call, identity, self.joined(id));
                 self.reply(id, call_id, Ok(reply), now);
             }
-            Answer::WhenComplete => self.hold(id, call_id, call, now),
+            TransactionResponse::WhenComplete => self.hold(id, call_id, call, now),
         }
     }
 
-    /// The answer to a join: which markers have come before the id's open transaction.
+    /// The response to a join: which markers have come before the id's open transaction.
     fn joined(&self, id: &TransactionalId) -> internal::JoinTransactionReply {
         let state = self.ids.get(id).and_then(|entry| entry.state.as_ref());
         internal::JoinTransactionReply {
             previous: None,
             last_marker: state.map_or(self.lease.get(), |state| state.last_marker(self.lease)),
             began_after: state.and_then(TransactionMetadata::began_after),
-            has_refused_writes: state.is_some_and(|state| !state.refused.is_empty()),
         }
     }
 
@@ -235,7 +232,7 @@ impl TransactionShard {
         if !entry.unmarked.is_empty() && join.metadata_version < state.metadata_version {
             return None;
         }
-        let previous = Some(to_message(&state.marker(self.lease)?)).filter(|_| !entry.unmarked.is_empty());
+        let previous = (!entry.unmarked.is_empty()).then_some(to_message(&state.marker(self.lease)?));
         let entry = self.ids.get_mut(id)?;
         let early = entry.early.get_or_insert_with(|| EarlyTransaction {
             partitions: TransactionPartitions::new(),
@@ -247,10 +244,8 @@ impl TransactionShard {
 
     /// Changes the state of an id. The change is written with the next write.
     pub(super) fn store(&mut self, id: &TransactionalId, next: TransactionMetadata, now: Now) {
-        let mut next = next.numbered(self.lease);
-        if self.image.feature_level() >= MARKER_HISTORY_LEVEL || !next.markers.runs().is_empty() {
-            next = next.with_marker_history(self.ids.get(id).and_then(|entry| entry.state.as_ref()));
-        }
+        let before = self.ids.get(id).and_then(|entry| entry.state.as_ref());
+        let next = next.numbered(self.lease).with_marker_history(before);
         let is_decided = next.state.decided().is_some();
         match next.state.decided() {
             None => {}
@@ -442,8 +437,8 @@ fn add(to: &mut TransactionPartitions, more: &TransactionPartitions) {
 }
 
 fn reply(call: &IdCall, identity: ProducerIdentity, joined: internal::JoinTransactionReply) -> Reply {
-    let ProducerIdentity { id, epoch } = identity;
-    let (producer_id, producer_epoch) = (id.get(), epoch.get().into());
+    let producer_id = identity.id.get();
+    let producer_epoch = identity.epoch.get().into();
     match call {
         IdCall::Init(_) => Reply::InitProducer(v1::InitProducerResponse { producer_id, producer_epoch }),
         IdCall::End(_) => Reply::EndTransaction(v1::EndTransactionResponse { producer_id, producer_epoch }),

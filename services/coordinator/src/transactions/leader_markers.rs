@@ -9,8 +9,9 @@
 use super::TransactionShard;
 use super::call::{End, Marked};
 use crate::shard::Now;
-use thalweg_core::TopicPartition;
-use thalweg_core::transaction::{TransactionMetadata, TransactionalId};
+use thalweg_transaction_rules::TransactionMetadata;
+use thalweg_types::TopicPartition;
+use thalweg_types::transaction::TransactionalId;
 
 impl TransactionShard {
     /// Notes the markers of the previous transaction that the caller has written.

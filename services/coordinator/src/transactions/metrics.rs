@@ -4,8 +4,8 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use thalweg_core::Timestamp;
 use thalweg_runtime::observe::{Family, Histogram, Samples};
+use thalweg_types::Timestamp;
 
 /// Open transactions.
 pub static OPEN: Family = Family::gauge(
@@ -46,7 +46,7 @@ pub static PENDING_MARKERS: Family = Family::gauge(
 
 /// What happened in a shard since the last look.
 #[derive(Debug, Default)]
-pub(super) struct Counts {
+pub(super) struct TransactionCounts {
     pub(super) commits: u64,
     pub(super) aborts: u64,
     pub(super) timeouts: u64,
@@ -93,8 +93,8 @@ impl TransactionMetrics {
     }
 
     /// Takes what was counted in a shard.
-    pub(super) fn count(&self, counts: &mut Counts) {
-        let Counts { commits, aborts, timeouts, completions } = std::mem::take(counts);
+    pub(super) fn count(&self, counts: &mut TransactionCounts) {
+        let TransactionCounts { commits, aborts, timeouts, completions } = std::mem::take(counts);
         for (total, more) in [(&self.commits, commits), (&self.aborts, aborts), (&self.timeouts, timeouts)] {
             if more > 0 {
                 total.fetch_add(more, Ordering::Relaxed);

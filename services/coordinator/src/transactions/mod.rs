@@ -1,5 +1,5 @@
 //! One shard: all transactional ids of one partition of `__transaction_state`. A pure state machine without
-//! network, log or clock. The rules for one id are in `thalweg_core::transaction`. `tick` aborts transactions
+//! network, log or clock. The rules for one id are in `thalweg_transaction_rules`. `tick` aborts transactions
 //! that have timed out, and removes expired ids.
 //!
 //! ```text
@@ -20,11 +20,11 @@
 //!   before a write, only the last state is written.
 
 mod call;
-mod config;
 mod describe;
 mod entry;
 mod id;
 mod leader_markers;
+mod marker_order;
 pub mod metrics;
 mod outcomes;
 #[cfg(test)]
@@ -33,28 +33,27 @@ mod trace;
 mod usage;
 
 pub use call::{IdCall, Marked, TransactionCall, parse, parse_open};
-pub use config::{ID_EXPIRATION, MAX_TIMEOUT, TransactionConfig};
 pub use describe::MAX_LISTED;
+pub use marker_order::{MarkerOrder, to_message};
 pub use metrics::TransactionMetrics;
 
-use crate::markers::MarkerOrder;
-use crate::serving::{CallResult, Encoded, ShardMachine};
+use crate::config::TransactionConfig;
+use crate::machine::{CallResult, Encoded, ShardMachine};
 use crate::shard::{CallId, ClusterTopics, ImageTopics, Now, WriteId};
-use entry::{Entry, timeout};
-use metrics::{Counts, ShardGauges};
+use entry::{TransactionEntry, timeout};
+use metrics::{ShardGauges, TransactionCounts};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_client::trace::Tracing;
-use thalweg_core::group::decode_lease_marker;
-use thalweg_core::group::records::{MAX_VALUE_BYTES, RecordError};
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
-use thalweg_core::transaction::records::encode;
-use thalweg_core::transaction::{TransactionRecord, TransactionalId};
-use thalweg_core::{CoordinatorId, ErrorCode, LeaseEpoch, PartitionId, ProducerId, Timestamp};
+use thalweg_metadata::MetadataImage;
 use thalweg_proto::internal::v1::group_reply::Reply;
+use thalweg_trace::Tracing;
+use thalweg_transaction_rules::TransactionRecord;
+use thalweg_transaction_rules::records::encode;
+use thalweg_types::internal_topics::TRANSACTIONS_TOPIC;
+use thalweg_types::shard::{MAX_VALUE_BYTES, RecordError, decode_lease_marker};
+use thalweg_types::transaction::TransactionalId;
+use thalweg_types::{CoordinatorId, ErrorCode, LeaseEpoch, PartitionId, ProducerId, Refusal, Timestamp};
 use trace::TracedStep;
 
 /// The maximum size of a record without the partitions, and of the batch around it, in bytes.
@@ -74,7 +73,7 @@ pub struct TransactionShard {
     lease: LeaseEpoch,
     coordinator: CoordinatorId,
     config: TransactionConfig,
-    ids: BTreeMap<TransactionalId, Entry>,
+    ids: BTreeMap<TransactionalId, TransactionEntry>,
     /// The newest metadata.
     image: Arc<MetadataImage>,
     /// The ids whose state changed since the last write.
@@ -115,7 +114,7 @@ pub struct TransactionShard {
     needs_lease_above: Option<LeaseEpoch>,
     /// Steps of traced transactions that are over.
     traced: Vec<TracedStep>,
-    counts: Counts,
+    counts: TransactionCounts,
     gauges: Arc<ShardGauges>,
 }
 
@@ -167,7 +166,7 @@ impl TransactionShard {
             proof: None,
             needs_lease_above: None,
             traced: Vec::new(),
-            counts: Counts::default(),
+            counts: TransactionCounts::default(),
             gauges: Arc::default(),
         }
     }
@@ -210,7 +209,8 @@ impl TransactionShard {
             AfterWrite::SendMarkers(id) => self.send_or_delay_markers(&id, now),
             AfterWrite::Traced(step) => self.traced.push(step.ended(now.mono)),
             AfterWrite::Forget(id) => {
-                let is_gone = |entry: &Entry| entry.state.is_none() && entry.last_write <= self.durable;
+                let is_gone =
+                    |entry: &TransactionEntry| entry.state.is_none() && entry.last_write <= self.durable;
                 if self.ids.get(&id).is_some_and(is_gone) {
                     self.ids.remove(&id);
                 }
@@ -227,7 +227,7 @@ impl TransactionShard {
     /// Searches expired ids and writes their tombstones.
     fn expire_ids(&mut self, now: Now) {
         let retention = i64::try_from(self.config.id_expiration.as_millis()).unwrap_or(i64::MAX);
-        let is_expired = |entry: &Entry| {
+        let is_expired = |entry: &TransactionEntry| {
             let state = entry.state.as_ref();
             entry.held.is_empty()
                 && entry.write_at.is_none()

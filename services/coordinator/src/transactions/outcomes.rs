@@ -5,14 +5,15 @@ use super::call::OpenTransaction;
 use super::{AfterWrite, TransactionShard};
 use crate::shard::{CallId, Now, WriteId};
 use std::collections::{BTreeMap, HashSet};
-use thalweg_core::ProducerId;
-use thalweg_core::transaction::{InSharedEpoch, Outcome, TransactionalId};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1;
+use thalweg_transaction_rules::InSharedEpoch;
+use thalweg_types::ProducerId;
+use thalweg_types::transaction::{Outcome, TransactionalId};
 
 impl TransactionShard {
-    /// Answers for those of the transactions that this shard knows, as soon as their states are durable.
+    /// Responds for those of the transactions that this shard knows, as soon as their states are durable.
     pub(super) fn find_outcomes(&mut self, call: CallId, open: &[OpenTransaction], now: Now) {
         let owners = self.owners_of(&open.iter().map(|open| open.who.id).collect());
         let (mut found, mut after) = (Vec::new(), WriteId(0));

@@ -7,11 +7,12 @@
 //! ```
 
 use std::time::{Duration, SystemTime};
-use thalweg_client::trace::opentelemetry::KeyValue;
-use thalweg_client::trace::opentelemetry::trace::{Span, SpanBuilder};
-use thalweg_client::trace::{Tracing, parse, remote};
-use thalweg_core::transaction::{Outcome, ProducerIdentity, TransactionalId};
 use thalweg_proto::v1;
+use thalweg_trace::opentelemetry::KeyValue;
+use thalweg_trace::opentelemetry::trace::{Span, SpanBuilder};
+use thalweg_trace::{Tracing, parse, remote};
+use thalweg_transaction_rules::ProducerIdentity;
+use thalweg_types::transaction::{Outcome, TransactionalId};
 
 /// A step of a traced transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]

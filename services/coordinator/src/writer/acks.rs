@@ -1,13 +1,13 @@
-//! The leader's answers to the batches that a shard writes.
+//! The leader's responses to the batches that a shard writes.
 
-use thalweg_core::{ErrorCode, Offset};
 use thalweg_proto::ApiError;
+use thalweg_types::{ErrorCode, Offset};
 
 /// Maximum number of batches that are sent and not acknowledged. A broker remembers this many batches of a
 /// producer, so that each can be sent again.
 pub const MAX_IN_FLIGHT: usize = 5;
 
-/// The leader's answer to one batch.
+/// The leader's response to one batch.
 #[derive(Debug)]
 pub struct AppendAck {
     /// The number of the batch.
@@ -19,8 +19,7 @@ pub struct AppendAck {
 /// Why a stream returns no more acks.
 #[derive(Debug, Clone)]
 pub enum StreamError {
-    /// The broker does not support shared append streams, or a message was too large for it. Each writer must
-    /// open its own stream.
+    /// A message was too large for the broker. Each writer must open its own stream.
     UseOwnStream,
     /// Any other error.
     Failed(ApiError),

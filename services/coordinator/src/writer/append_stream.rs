@@ -16,12 +16,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::{Arc, Weak};
 use std::task::Poll;
-use thalweg_core::{ErrorCode, Offset};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::append_response::Outcome;
 use thalweg_proto::internal::v1::group_log_service_client::GroupLogServiceClient;
 use thalweg_runtime::{BatchHistory, Shutdown};
+use thalweg_types::{ErrorCode, Offset};
 use tokio::sync::mpsc;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -38,12 +38,12 @@ struct AppendStream {
     // Unbounded, but short: each writer has only a few requests in flight, plus those that it sends again on
     // a new stream.
     requests: mpsc::UnboundedSender<internal::AppendRequest>,
-    state: Mutex<State>,
+    state: Mutex<AppendStreamState>,
     closed: Shutdown,
 }
 
 #[derive(Default)]
-struct State {
+struct AppendStreamState {
     writers: HashMap<u64, mpsc::UnboundedSender<AppendAck>>,
     next: u64,
     ended: Option<StreamError>,
@@ -157,7 +157,7 @@ fn stream_error(status: &Status) -> StreamError {
         (Some(error), _) => StreamError::Failed(error),
         // The transport returns `OutOfRange` for a message that is larger than the broker accepts. When each
         // writer has its own stream, it shows whose message it was.
-        (None, Code::Unimplemented | Code::OutOfRange) => StreamError::UseOwnStream,
+        (None, Code::OutOfRange) => StreamError::UseOwnStream,
         (None, _) => StreamError::retriable(status.message()),
     }
 }
@@ -201,7 +201,7 @@ impl AppendHandle {
         }
     }
 
-    /// Closes the stream for all writers, because the broker does not answer. They open a new one.
+    /// Closes the stream for all writers, because the broker does not respond. They open a new one.
     pub fn give_up(&self) {
         self.stream.close(StreamError::retriable("the leader did not answer in time"));
     }

@@ -6,24 +6,29 @@
 //!                 └──── after any failure: send everything pending again, in order, to the current leader
 //! ```
 
-use super::acks::{AppendAck, MAX_IN_FLIGHT, StreamError};
-use super::append_stream::{AppendHandle, AppendStreams};
-use super::machine::Encoded;
-use super::produce_stream::ProduceStream;
+mod acks;
+mod append_stream;
+mod produce_stream;
+
+pub use append_stream::AppendStreams;
+
+use self::acks::{AppendAck, MAX_IN_FLIGHT, StreamError};
+use self::append_stream::AppendHandle;
+use self::produce_stream::ProduceStream;
 use crate::leaders::{ChannelUse, Leader};
+use crate::machine::Encoded;
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::backoff::Backoff;
-use thalweg_core::batch::{BatchBuilder, HEADER_LEN, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::ShardLease;
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{ErrorCode, Offset, Retriable, Sequence, Timestamp, TopicPartition};
+use thalweg_metadata::ShardLease;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
+use thalweg_types::backoff::Backoff;
+use thalweg_types::batch::{BatchBuilder, HEADER_LEN, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::{ErrorCode, Offset, Retriable, Sequence, Timestamp, TopicPartition};
 use tokio::time::Instant;
 
 /// Maximum uncompressed size of a batch with several records, so that fetches stay small. The topic may allow
@@ -33,8 +38,8 @@ const MAX_BATCH_BYTES: usize = 1 << 20;
 const COMPRESS_FROM: usize = 16 * 1024;
 /// How much larger a batch may become if it does not compress.
 const COMPRESSION_SLACK: usize = 1024;
-/// Time for the answer to arrive, in addition to the timeout for the acks.
-const ANSWER_MARGIN: Duration = Duration::from_secs(1);
+/// Time for the response to arrive, in addition to the timeout for the acks.
+const RESPONSE_MARGIN: Duration = Duration::from_secs(1);
 
 /// Timeouts and pauses of a writer.
 #[derive(Debug, Clone, Copy)]
@@ -175,7 +180,7 @@ impl Writer {
         let stays = match &self.connection {
             Connection::Idle => true,
             Connection::Pausing(_) => leader.is_none(),
-            // Without a known leader, keep the stream: the former leader may still answer.
+            // Without a known leader, keep the stream: the former leader may still respond.
             Connection::Open(open) => leader.is_none_or(|leader| leader == open.leader),
         };
         if !stays {
@@ -197,7 +202,7 @@ impl Writer {
                 Connection::Open(open) => {
                     open.send(&mut self.pending, &self.at, &self.lease, self.timeouts.acks);
                     let oldest = self.pending.front().and_then(|pending| pending.sent);
-                    let late = self.timeouts.acks + ANSWER_MARGIN;
+                    let late = self.timeouts.acks + RESPONSE_MARGIN;
                     let ack = tokio::select! {
                         biased;
                         ack = open.path.next_ack() => ack,
@@ -291,8 +296,7 @@ impl OpenStream {
         lease: &ShardLease,
         acks: Duration,
     ) {
-        // Brokers of older versions do not know the field `topic`. They only have groups.
-        let topic = Some(at.topic.as_str()).filter(|topic| *topic != OFFSETS_TOPIC).unwrap_or_default();
+        let topic = at.topic.as_str();
         for pending in pending.iter_mut().take(MAX_IN_FLIGHT).skip(self.sent) {
             self.path.send(internal::AppendRequest {
                 id: pending.number,
@@ -324,7 +328,7 @@ impl AppendPath {
         }
     }
 
-    /// Gives up the connection because the leader does not answer. A writer's own stream closes when it is
+    /// Gives up the connection because the leader does not respond. A writer's own stream closes when it is
     /// dropped.
     fn give_up(&self) {
         if let AppendPath::Shared(handle) = self {

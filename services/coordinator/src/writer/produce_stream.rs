@@ -1,15 +1,15 @@
-//! A `ProduceStream` for a single shard. Used for brokers that do not support a shared [append
-//! stream](super::append_stream).
+//! A `ProduceStream` for a single shard. Used after a message on the shared [append stream](super::append_stream) was
+//! too large, so that only its own shard fails.
 
 use super::acks::{AppendAck, MAX_IN_FLIGHT, StreamError};
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
-use thalweg_core::{ErrorCode, LeaseEpoch, Offset, TopicPartition};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::v1::produce_stream_ack::Outcome;
 use thalweg_proto::v1::produce_stream_response::Event;
 use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 use thalweg_proto::{ApiError, LEASE_EPOCH_HEADER, v1};
+use thalweg_types::{ErrorCode, LeaseEpoch, Offset, TopicPartition};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;

@@ -2,11 +2,11 @@
 
 use crate::fake::Fake;
 use crate::harness::*;
-use thalweg_core::ErrorCode;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1;
+use thalweg_types::ErrorCode;
 
 fn joining(group: &str, member: &str, max_wait_ms: u32) -> Call {
     Call::Heartbeat(v1::HeartbeatRequest {
@@ -71,9 +71,9 @@ async fn an_invalid_call_gets_an_error_and_the_others_continue() {
         Err(ErrorCode::NotCoordinator),
     ];
     for (id, expected) in (first..).zip(expected) {
-        assert_eq!(peer.answer(id).await, expected, "{id}");
+        assert_eq!(peer.response(id).await, expected, "{id}");
     }
-    assert!(peer.answer(first + 6).await.is_ok());
+    assert!(peer.response(first + 6).await.is_ok());
 }
 
 #[tokio::test]
@@ -109,7 +109,7 @@ async fn groups_of_several_shards_are_listed_together() {
 }
 
 #[tokio::test]
-async fn a_held_heartbeat_blocks_no_other_call_and_is_answered_when_a_member_joins() {
+async fn a_held_heartbeat_blocks_no_other_call_and_gets_its_response_when_a_member_joins() {
     let fake = Fake::start(1).await;
     fake.create("t", 2, false);
     let running = Running::serving(&fake, 1, 1).await;
@@ -126,16 +126,16 @@ async fn a_held_heartbeat_blocks_no_other_call_and_is_answered_when_a_member_joi
     });
     let epoch = beat(peer.ask(told).await).member_epoch;
     let waiting = peer.send(beating("g", "a", epoch, 20_000)).await;
-    assert!(!peer.is_answered(waiting).await);
+    assert!(!peer.has_response(waiting).await);
     peer.commit("another", 1).await.unwrap();
     let second = other.send(joining("g", "b", 0)).await;
-    let revoked = beat(peer.answer(waiting).await);
+    let revoked = beat(peer.response(waiting).await);
     assert_eq!(revoked.assignment.unwrap().topics[0].partitions.len(), 1, "it shall give one back");
-    beat(other.answer(second).await);
+    beat(other.response(second).await);
 }
 
 #[tokio::test]
-async fn a_half_closed_stream_answers_what_is_open_and_ends() {
+async fn a_half_closed_stream_responds_to_what_is_open_and_ends() {
     let fake = Fake::start(1).await;
     fake.create("t", 1, false);
     let running = Running::serving(&fake, 1, 1).await;
@@ -147,8 +147,8 @@ async fn a_half_closed_stream_answers_what_is_open_and_ends() {
     peer.half_close();
     until(|| fake.batches(0) == 2).await;
     fake.silent.send_replace(false);
-    assert!(peer.answer(id).await.is_ok());
-    assert!(peer.answer(described).await.is_ok());
+    assert!(peer.response(id).await.is_ok());
+    assert!(peer.response(described).await.is_ok());
     assert!(peer.replies.message().await.unwrap().is_none());
 }
 
@@ -160,7 +160,7 @@ async fn a_call_is_refused_at_its_deadline() {
     let mut peer = running.peer().await;
     fake.silent.send_replace(true);
     let id = peer.send_within(commit("g", 5), 60).await;
-    assert_eq!(peer.answer(id).await, Err(ErrorCode::RequestTimedOut));
+    assert_eq!(peer.response(id).await, Err(ErrorCode::RequestTimedOut));
     fake.silent.send_replace(false);
     assert_eq!(peer.committed("g").await, Ok(Some(5)), "it happened all the same");
 }
@@ -176,8 +176,8 @@ async fn a_standstill_of_the_coordinator_expires_no_session() {
     let epoch = beat(peer.ask(Call::Heartbeat(join)).await).member_epoch;
     // Blocks the whole process, including the task that sends heartbeats.
     std::thread::sleep(std::time::Duration::from_millis(3_000));
-    let answer = beat(peer.ask(beating("g", "m", epoch, 0)).await);
-    assert_eq!(answer.member_epoch, epoch);
+    let response = beat(peer.ask(beating("g", "m", epoch, 0)).await);
+    assert_eq!(response.member_epoch, epoch);
 }
 
 #[tokio::test]
@@ -200,12 +200,12 @@ async fn waiting_descriptions_are_limited_while_the_log_accepts_no_writes() {
         asked.push(peer.send(Call::DescribeGroup(describe.clone())).await);
     }
     let last = asked.pop().unwrap();
-    assert_eq!(peer.answer(last).await, Err(ErrorCode::CoordinatorNotAvailable), "at once");
+    assert_eq!(peer.response(last).await, Err(ErrorCode::CoordinatorNotAvailable), "at once");
     fake.silent.send_replace(false);
-    assert!(peer.answer(committed).await.is_ok());
+    assert!(peer.response(committed).await.is_ok());
     let mut told = 0;
     for id in asked {
-        told += usize::from(peer.answer(id).await.is_ok());
+        told += usize::from(peer.response(id).await.is_ok());
     }
     assert!((1..6).contains(&told), "{told} of 20 were kept");
 }

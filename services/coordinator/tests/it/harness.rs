@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorError, CoordinatorHandle};
-use thalweg_core::group::{GroupId, shard_of};
-use thalweg_core::{CoordinatorId, ErrorCode};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::coordinator_service_client::CoordinatorServiceClient;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::Shutdown;
+use thalweg_types::group::GroupId;
+use thalweg_types::shard::shard_of;
+use thalweg_types::{CoordinatorId, ErrorCode};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
@@ -130,7 +131,7 @@ impl Peer {
         self.requests = None;
     }
 
-    pub async fn answer(&mut self, id: u64) -> Result<Reply, ErrorCode> {
+    pub async fn response(&mut self, id: u64) -> Result<Reply, ErrorCode> {
         while !self.got.contains_key(&id) {
             let message =
                 tokio::time::timeout(TEST_TIMEOUT, self.replies.message()).await.expect("an answer in time");
@@ -145,8 +146,8 @@ impl Peer {
         }
     }
 
-    /// Whether the call is answered.
-    pub async fn is_answered(&mut self, id: u64) -> bool {
+    /// Whether the call has its response.
+    pub async fn has_response(&mut self, id: u64) -> bool {
         let quick = tokio::time::timeout(Duration::from_millis(100), self.replies.message()).await;
         if let Ok(Ok(Some(message))) = quick {
             self.got.extend(message.replies.into_iter().map(|reply| (reply.id, reply)));
@@ -156,7 +157,7 @@ impl Peer {
 
     pub async fn ask(&mut self, call: Call) -> Result<Reply, ErrorCode> {
         let id = self.send(call).await;
-        self.answer(id).await
+        self.response(id).await
     }
 
     /// Commits as a consumer that is not a member.

@@ -5,10 +5,10 @@ use crate::harness::*;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use thalweg_coordinator::PartitionLag;
-use thalweg_core::ErrorCode;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1;
+use thalweg_types::ErrorCode;
 
 async fn describe(peer: &mut Peer, group: &str) -> v1::GroupResult {
     let request = v1::DescribeGroupsRequest { group_ids: vec![group.into()] };

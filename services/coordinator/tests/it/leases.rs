@@ -5,9 +5,9 @@ use crate::harness::*;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use thalweg_coordinator::{Coordinator, StartError};
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::{ClusterId, CoordinatorId, ErrorCode};
 use thalweg_runtime::Shutdown;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::{ClusterId, CoordinatorId, ErrorCode};
 
 #[tokio::test]
 async fn two_coordinators_share_the_shards_and_refuse_each_others_groups() {
@@ -66,7 +66,7 @@ async fn a_process_with_the_same_id_stops_the_former_one() {
 }
 
 #[tokio::test]
-async fn waiting_calls_are_answered_when_the_shard_moves() {
+async fn waiting_calls_get_their_responses_when_the_shard_moves() {
     let fake = Fake::start(1).await;
     fake.create("t", 1, false);
     let mut config = config(&fake, 5);
@@ -79,7 +79,7 @@ async fn waiting_calls_are_answered_when_the_shard_moves() {
     until(|| fake.batches(0) == 2).await;
     fake.register_ghost(9);
     fake.fence_coordinator(5);
-    assert_eq!(peer.answer(waiting).await, Err(ErrorCode::NotCoordinator));
+    assert_eq!(peer.response(waiting).await, Err(ErrorCode::NotCoordinator));
 }
 
 #[tokio::test]
@@ -131,7 +131,7 @@ async fn groups_are_served_without_controllers_while_the_log_accepts_writes() {
     // Another coordinator owns the log now, and this one does not know it. It must not return anything that
     // may be outdated.
     let mut usurper = fake.lease(0);
-    usurper.producer_epoch = thalweg_core::ProducerEpoch(usurper.producer_epoch.get() + 1);
+    usurper.producer_epoch = thalweg_types::ProducerEpoch(usurper.producer_epoch.get() + 1);
     crate::writing::write_marker(&fake, &usurper);
     assert_eq!(peer.states("g").await, Err(ErrorCode::NotCoordinator));
 }

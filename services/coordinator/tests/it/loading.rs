@@ -4,8 +4,8 @@ use crate::fake::Fake;
 use crate::harness::*;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use thalweg_core::ErrorCode;
-use thalweg_core::group::LEASE_MARKER;
+use thalweg_types::ErrorCode;
+use thalweg_types::shard::LEASE_MARKER;
 
 #[tokio::test]
 async fn the_next_coordinator_knows_everything_that_was_acknowledged() {
@@ -46,11 +46,11 @@ async fn calls_wait_for_a_loading_shard_until_their_deadline() {
     until(|| fake.fetches.load(Ordering::Relaxed) > 0 && fake.batches(0) == 3).await;
     let impatient = peer.send_within(fetch("g"), 50).await;
     let patient = peer.send(fetch("g")).await;
-    assert_eq!(peer.answer(impatient).await, Err(ErrorCode::CoordinatorNotAvailable));
-    assert!(!peer.is_answered(patient).await);
+    assert_eq!(peer.response(impatient).await, Err(ErrorCode::CoordinatorNotAvailable));
+    assert!(!peer.has_response(patient).await);
     assert_eq!(second.handle.shards_served(), 0);
     fake.unreadable.send_replace(false);
-    assert!(peer.answer(patient).await.is_ok());
+    assert!(peer.response(patient).await.is_ok());
     assert_eq!(peer.committed("g").await, Ok(Some(7)));
 }
 

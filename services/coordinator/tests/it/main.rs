@@ -6,6 +6,7 @@ mod calls;
 mod fake;
 mod harness;
 mod lag;
+mod layers;
 mod leases;
 mod loading;
 mod transactional_ids;

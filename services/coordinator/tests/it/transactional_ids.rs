@@ -4,15 +4,15 @@
 use crate::fake::{Fake, at};
 use crate::harness::*;
 use std::sync::atomic::Ordering;
-use thalweg_core::metadata::command::{DeleteTopic, TopicRef};
-use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
-use thalweg_core::metadata::{Command, ShardLease};
-use thalweg_core::{BrokerId, ErrorCode, LeaseEpoch, TopicName};
+use thalweg_metadata::command::{DeleteTopic, TopicRef};
+use thalweg_metadata::{Command, ShardLease};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1;
 use thalweg_proto::v1::TransactionOutcome::{self, Abort, Commit};
+use thalweg_types::internal_topics::TRANSACTIONS_TOPIC;
+use thalweg_types::{BrokerId, ErrorCode, LeaseEpoch, TopicName};
 
 /// A producer id and an epoch.
 type Producer = (i64, i32);
@@ -60,7 +60,7 @@ fn end_call(id: &str, (producer_id, producer_epoch): Producer, outcome: Transact
         fresh_producer_id: -1,
         leader_markers: None,
         open_after: None,
-        replaced_version: Some(0),
+        needs_all_writes: true,
     })
 }
 
@@ -146,10 +146,10 @@ async fn markers_follow_the_leader_and_a_silent_one_delays_no_other() {
     fake.markerless.send_replace(Some(BrokerId(0)));
     let next = peer.end("a", a, Commit).await.unwrap();
     let waiting = peer.send(join_call(&fake, "a", next, "u")).await;
-    assert!(!peer.is_answered(waiting).await);
-    // The other broker leads now. It gets the marker at once, although the former one has not answered.
+    assert!(!peer.has_response(waiting).await);
+    // The other broker leads now. It gets the marker at once, although the former one has not responded.
     fake.fence(0);
-    peer.answer(waiting).await.unwrap();
+    peer.response(waiting).await.unwrap();
     peer.join(&fake, "b", b, "t").await.unwrap();
     peer.end("b", b, Commit).await.unwrap();
     until(|| markers(&fake).len() == 2).await;
@@ -179,7 +179,7 @@ async fn a_held_call_is_refused_at_its_deadline_and_not_executed_later() {
     fake.markerless.send_replace(Some(BrokerId(0)));
     let next = peer.end("a", a, Commit).await.unwrap();
     let late = peer.send_within(init_call("a", 501), 60).await;
-    assert_eq!(peer.answer(late).await, Err(ErrorCode::ConcurrentTransactions));
+    assert_eq!(peer.response(late).await, Err(ErrorCode::ConcurrentTransactions));
     fake.markerless.send_replace(None);
     peer.join(&fake, "a", next, "t").await.unwrap();
 }
@@ -198,7 +198,7 @@ async fn many_transactions_share_a_request_to_a_leader() {
     let ends = ids.iter().zip(&producers).map(|(id, who)| (Some(end_call(id, *who, Commit)), 0)).collect();
     let first = peer.send_all(ends).await;
     for call in first..first + 200 {
-        peer.answer(call).await.unwrap();
+        peer.response(call).await.unwrap();
     }
     until(|| markers(&fake).len() == 200).await;
     let requests = fake.marker_requests.load(Ordering::Relaxed);
@@ -257,7 +257,7 @@ async fn t11_a_refused_write_to_the_log_blocks_no_transactional_id() {
 }
 
 #[tokio::test]
-async fn t14_a_marker_whose_answer_was_lost_is_repeated() {
+async fn t14_a_marker_whose_response_was_lost_is_repeated() {
     let (fake, running) = serving().await;
     let mut peer = running.peer().await;
     let a = peer.init("a", 500).await.unwrap();
@@ -283,7 +283,7 @@ async fn t16_a_former_coordinator_does_not_take_a_refused_marker_for_written() {
     fake.markerless.send_replace(Some(BrokerId(0)));
     peer.end("a", a, Commit).await.unwrap();
     let mut usurper = lease(&fake);
-    usurper.producer_epoch = thalweg_core::ProducerEpoch(usurper.producer_epoch.get() + 1);
+    usurper.producer_epoch = thalweg_types::ProducerEpoch(usurper.producer_epoch.get() + 1);
     crate::writing::write_marker_to(&fake.transaction_logs, &usurper);
     let before = fake.transaction_logs.lock()[&0].batches();
     fake.markerless.send_replace(None);

@@ -2,11 +2,11 @@
 
 use crate::fake::Fake;
 use crate::harness::*;
-use thalweg_core::ErrorCode;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1;
+use thalweg_types::ErrorCode;
 
 /// A commit in the first transaction of producer 7.
 fn add(group: &str, offset: i64) -> Call {
@@ -48,11 +48,11 @@ async fn offsets_of_a_transaction_survive_a_failover_and_readers_wait_for_them()
     let group = group_in(1, 2, 0);
     peer.commit(&group, 3).await.unwrap();
     match peer.ask(add(&group, 5)).await {
-        Ok(Reply::CommitTransactionOffsets(answer)) => assert_eq!(answer.results[0].error, None),
+        Ok(Reply::CommitTransactionOffsets(response)) => assert_eq!(response.results[0].error, None),
         other => panic!("{other:?}"),
     }
     let waits = peer.send_within(stable(&group), 100).await;
-    assert_eq!(peer.answer(waits).await, Err(ErrorCode::UnstableOffsets), "not a general timeout");
+    assert_eq!(peer.response(waits).await, Err(ErrorCode::UnstableOffsets), "not a general timeout");
     assert_eq!(peer.committed(&group).await, Ok(Some(3)));
     assert_eq!(peer.ask(end(17)).await, Err(ErrorCode::NotCoordinator));
     let without = internal::CommitTransactionOffsets {
@@ -68,13 +68,13 @@ async fn offsets_of_a_transaction_survive_a_failover_and_readers_wait_for_them()
     let second = Running::serving(&fake, 2, 2).await;
     let mut peer = second.peer().await;
     let waits = peer.send_within(stable(&group), 20_000).await;
-    assert!(!peer.is_answered(waits).await);
+    assert!(!peer.has_response(waits).await);
     match peer.ask(end(1)).await {
-        Ok(Reply::EndOffsetTransactions(answer)) => assert_eq!(answer.results[0].error, None),
+        Ok(Reply::EndOffsetTransactions(response)) => assert_eq!(response.results[0].error, None),
         other => panic!("{other:?}"),
     }
-    match peer.answer(waits).await {
-        Ok(Reply::FetchOffsets(answer)) => assert_eq!(answer.offsets[0].offset, 5),
+    match peer.response(waits).await {
+        Ok(Reply::FetchOffsets(response)) => assert_eq!(response.offsets[0].offset, 5),
         other => panic!("{other:?}"),
     }
     assert_eq!(peer.ask(add(&group, 9)).await, Err(ErrorCode::ProducerFenced));

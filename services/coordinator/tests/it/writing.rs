@@ -7,12 +7,12 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use thalweg_core::batch::{BatchBuilder, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::group::{GroupId, LEASE_MARKER, lease_marker, shard_of};
-use thalweg_core::metadata::ShardLease;
-use thalweg_core::metadata::image::FEATURE_LEVEL;
-use thalweg_core::{CoordinatorId, ErrorCode, LeaseEpoch, Sequence, Timestamp};
+use thalweg_metadata::ShardLease;
+use thalweg_types::batch::{BatchBuilder, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::group::GroupId;
+use thalweg_types::shard::{LEASE_MARKER, lease_marker, shard_of};
+use thalweg_types::{CoordinatorId, ErrorCode, Sequence, Timestamp};
 use tonic::Code;
 
 /// Writes the marker of another owner to the log of shard 0 of the groups.
@@ -76,7 +76,7 @@ async fn simultaneous_calls_share_writes_and_at_most_five_are_in_flight() {
     let ids = fill(&fake, &mut peer, 195).await;
     fake.silent.send_replace(false);
     for id in ids {
-        peer.answer(id).await.unwrap();
+        peer.response(id).await.unwrap();
     }
     assert_eq!(fake.max_in_flight.load(Ordering::Relaxed), 5);
     assert!(fake.batches(0) < 50, "{} batches for 200 commits", fake.batches(0));
@@ -108,31 +108,27 @@ async fn a_broken_stream_writes_nothing_twice() {
     fake.cut();
     fake.silent.send_replace(false);
     for id in ids {
-        peer.answer(id).await.unwrap();
+        peer.response(id).await.unwrap();
     }
     assert_eq!(written(&fake), 20);
 }
 
 #[tokio::test]
-async fn without_a_shared_stream_each_shard_uses_its_own() {
-    // `Unimplemented`: a broker of the previous version. `OutOfRange`: the message was too large for the
-    // broker.
-    for code in [Code::Unimplemented, Code::OutOfRange] {
-        let fake = Fake::start(2).await;
-        *fake.append_stream_error.lock() = Some(code);
-        fake.create("t", 1, false);
-        let running = Running::serving(&fake, 1, 2).await;
-        let mut peer = running.peer().await;
-        for (offset, group) in (0..20).zip(["a", "b", "c", "d"].into_iter().cycle()) {
-            peer.commit(group, offset).await.unwrap();
-        }
-        *fake.append_stream_error.lock() = None;
-        fake.cut();
-        for (offset, group) in (20..40).zip(["a", "b", "c", "d"].into_iter().cycle()) {
-            peer.commit(group, offset).await.unwrap();
-        }
-        assert_eq!(peer.committed("d").await, Ok(Some(39)));
+async fn after_a_message_that_is_too_large_each_shard_uses_its_own_stream() {
+    let fake = Fake::start(2).await;
+    *fake.append_stream_error.lock() = Some(Code::OutOfRange);
+    fake.create("t", 1, false);
+    let running = Running::serving(&fake, 1, 2).await;
+    let mut peer = running.peer().await;
+    for (offset, group) in (0..20).zip(["a", "b", "c", "d"].into_iter().cycle()) {
+        peer.commit(group, offset).await.unwrap();
     }
+    *fake.append_stream_error.lock() = None;
+    fake.cut();
+    for (offset, group) in (20..40).zip(["a", "b", "c", "d"].into_iter().cycle()) {
+        peer.commit(group, offset).await.unwrap();
+    }
+    assert_eq!(peer.committed("d").await, Ok(Some(39)));
 }
 
 #[tokio::test]
@@ -141,11 +137,11 @@ async fn a_silent_partition_leader_is_abandoned_for_the_new_one() {
     fake.silent.send_replace(true);
     let id = peer.send(commit("g", 5)).await;
     until(|| fake.batches(0) == 2).await;
-    // Broker 0 does not answer any more, as if it was frozen. The streams to broker 1 are new.
+    // Broker 0 does not respond any more, as if it was frozen. The streams to broker 1 are new.
     fake.fence(0);
     until(|| fake.leader_of(0).get() == 1).await;
     fake.silent.send_replace(false);
-    peer.answer(id).await.unwrap();
+    peer.response(id).await.unwrap();
     peer.commit("h", 6).await.unwrap();
     assert_eq!(written(&fake), 2);
 }
@@ -155,7 +151,7 @@ async fn a_shard_ends_when_the_log_has_another_owner() {
     let (fake, running, mut peer) = one_shard().await;
     peer.commit("g", 5).await.unwrap();
     let mut next = fake.lease(0);
-    next.producer_epoch = thalweg_core::ProducerEpoch(next.producer_epoch.get() + 1);
+    next.producer_epoch = thalweg_types::ProducerEpoch(next.producer_epoch.get() + 1);
     write_marker(&fake, &next);
     // Only the log can tell this coordinator. It must not return offsets that the other one may have moved on
     // from.
@@ -177,9 +173,9 @@ async fn a_lease_that_only_a_broker_takes_for_ended_is_renewed() {
     peer.commit("g", 6).await.unwrap();
 }
 
-/// Refuses a write of the shard that serves "g". Returns the lease epochs of both shards before and after.
-async fn lose_a_write(level: u16) -> [(LeaseEpoch, LeaseEpoch); 2] {
-    let fake = Fake::start_at_level(level, 2).await;
+#[tokio::test]
+async fn after_a_refused_write_only_that_shard_is_loaded_again() {
+    let fake = Fake::start(2).await;
     fake.create("t", 1, false);
     let running = Running::serving(&fake, 1, 2).await;
     let mut peer = running.peer().await;
@@ -194,20 +190,8 @@ async fn lose_a_write(level: u16) -> [(LeaseEpoch, LeaseEpoch); 2] {
     running.serves(2).await;
     assert_eq!(peer.committed("g").await, Ok(Some(5)), "what was refused did not happen");
     peer.commit("g", 7).await.unwrap();
-    [(before, fake.lease(shard).epoch), (other, fake.lease(1 - shard).epoch)]
-}
-
-#[tokio::test]
-async fn after_a_refused_write_only_that_shard_is_loaded_again() {
-    let [(before, after), (other_before, other_after)] = lose_a_write(FEATURE_LEVEL).await;
-    assert_eq!(after.get(), before.get() + 1);
-    assert_eq!(other_before, other_after, "the other shard goes on");
-}
-
-#[tokio::test]
-async fn below_the_feature_level_all_shards_are_loaded_again() {
-    let [(before, after), (other_before, other_after)] = lose_a_write(1).await;
-    assert!(after > before && other_after > other_before);
+    assert_eq!(fake.lease(shard).epoch.get(), before.get() + 1);
+    assert_eq!(fake.lease(1 - shard).epoch, other, "the other shard goes on");
 }
 
 #[tokio::test]
@@ -243,7 +227,7 @@ async fn the_backlog_is_limited_while_the_log_accepts_no_writes() {
     fake.silent.send_replace(false);
     let mut kept = 0;
     for id in ids {
-        match peer.answer(id).await {
+        match peer.response(id).await {
             Ok(_) => kept += 1,
             Err(code) => assert_eq!(code, ErrorCode::CoordinatorNotAvailable),
         }

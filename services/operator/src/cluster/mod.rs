@@ -2,8 +2,8 @@
 //!
 //! ```text
 //!   scale out: raise replicas ──► brokers register ──► no partition moves for a while ──► done
-//!   scale in:  drain the last broker ──► lower replicas by one ──► its pod stops ──► unregister the broker
-//!              ──► (delete its volumes) ──► next broker
+//!   scale in:  its data fits elsewhere ──► drain the last broker ──► lower replicas by one ──► its pod stops
+//!              ──► unregister the broker ──► (delete its volumes) ──► next broker
 //! ```
 //! Each step follows from the observed state, so another operator can continue at any point. Only the broker
 //! that is being removed must be remembered. Its id is stored in the status before the broker is drained.

@@ -1,7 +1,7 @@
 //! Decides the next step from the requested and the observed state. Pure functions.
 
 use super::observe::SetView;
-use crate::thalweg::{BrokerView, ClusterView};
+use crate::thalweg::{BrokerView, ClusterView, SetAside};
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,6 +11,8 @@ use std::time::Duration;
 pub struct Observed {
     /// The requested number of brokers.
     pub desired: i32,
+    /// Whether each added or removed broker must wait for the moves of the previous one.
+    pub one_at_a_time: bool,
     /// The difference between a broker's id and its pod's ordinal.
     pub id_offset: i32,
     /// The StatefulSet.
@@ -23,8 +25,14 @@ pub struct Observed {
     pub cluster: Result<ClusterView, String>,
     /// The number of partitions that are moving.
     pub moving: usize,
-    /// The largest replication factor of any topic.
+    /// The largest replication factor of the users' topics.
     pub largest_factor: i32,
+    /// Why the replicas of the last broker would not fit on the others.
+    pub drain_obstacle: Option<String>,
+    /// What the last broker has set aside, once it holds no replicas.
+    pub set_aside: SetAside,
+    /// Whether the volumes of a removed broker are deleted.
+    pub deletes_volumes: bool,
     /// The broker that is being removed, from the status.
     pub removing: Option<i32>,
     /// The number of pods in the last reconciliation, from the status.
@@ -155,7 +163,9 @@ pub fn decide(seen: &Observed) -> Plan {
     let cluster = match &seen.cluster {
         Ok(cluster) => cluster,
         // Adding brokers is always safe, and without any broker the cluster cannot answer.
-        Err(_) if seen.set.replicas < seen.desired => return remember(scale_out(seen), seen),
+        Err(_) if seen.set.replicas < seen.desired && (!seen.one_at_a_time || seen.set.replicas == 0) => {
+            return remember(scale_out(seen), seen);
+        }
         Err(why) => {
             let message = format!("the cluster does not answer: {why}");
             return remember(
@@ -169,7 +179,7 @@ pub fn decide(seen: &Observed) -> Plan {
         return plan;
     }
     if seen.set.replicas < seen.desired {
-        return scale_out(seen);
+        return await_last_added(seen, cluster).unwrap_or_else(|| scale_out(seen));
     }
     if seen.set.replicas > seen.desired {
         return scale_in(seen, cluster);
@@ -193,8 +203,56 @@ fn removed_by_others(seen: &Observed, cluster: &ClusterView) -> Option<i32> {
 }
 
 fn scale_out(seen: &Observed) -> Plan {
-    let message = format!("the StatefulSet goes from {} to {} replicas", seen.set.replicas, seen.desired);
-    Plan::moving(ClusterAction::Raise { to: seen.desired }, "ScalingOut", message)
+    let to = if seen.one_at_a_time { seen.set.replicas + 1 } else { seen.desired };
+    let message = format!("the StatefulSet goes from {} to {to} replicas", seen.set.replicas);
+    Plan::moving(ClusterAction::Raise { to }, "ScalingOut", message)
+}
+
+/// The wait for the broker that was added last. Bad health is no reason to wait, because another broker may cure it.
+fn await_last_added(seen: &Observed, cluster: &ClusterView) -> Option<Plan> {
+    if !seen.one_at_a_time || !seen.progressing || seen.set.replicas == 0 {
+        return None;
+    }
+    let id = seen.id_of(seen.end(seen.set.replicas - 1));
+    if cluster.broker(id).is_none() {
+        let message = format!("the next broker is added when broker {id} has registered");
+        return Some(Plan::moving(ClusterAction::Wait, "WaitingForBrokers", message));
+    }
+    if seen.moving > 0 {
+        let message =
+            format!("the next broker is added when the moves of {} partitions have ended", seen.moving);
+        return Some(Plan::moving(ClusterAction::Wait, "Balancing", message));
+    }
+    await_quiet(seen)
+}
+
+/// The wait for the quiet period. A short time without moves is not enough, because more may be about to start.
+fn await_quiet(seen: &Observed) -> Option<Plan> {
+    let since = seen.quiet_since.filter(|since| *since <= seen.now).unwrap_or(seen.now);
+    let quiet = Duration::try_from(seen.now.duration_since(since)).unwrap_or_default();
+    if quiet >= seen.quiet {
+        return None;
+    }
+    let message = "all brokers are running; waiting to see whether partitions move".to_owned();
+    Some(Plan { quiet_since: Some(since), ..Plan::moving(ClusterAction::Wait, "Balancing", message) })
+}
+
+/// The wait before the drain of a broker begins.
+fn await_drain(seen: &Observed, cluster: &ClusterView, broker: &BrokerView) -> Option<Plan> {
+    let id = broker.id;
+    if seen.one_at_a_time && (seen.moving > 0 || cluster.under_replicated > 0 || cluster.offline > 0) {
+        let message = format!(
+            "broker {id} is removed when all partitions are in sync: {} move, {} lack replicas, {} have no leader",
+            seen.moving, cluster.under_replicated, cluster.offline
+        );
+        return Some(Plan::moving(ClusterAction::Wait, "WaitingToRemove", message));
+    }
+    if broker.replicas == 0 || broker.draining {
+        return None;
+    }
+    let message =
+        format!("broker {id} stays until its data fits on the others: {}", seen.drain_obstacle.as_ref()?);
+    Some(Plan::new(ClusterAction::Wait, Phase::Refused, "NoRoom", message))
 }
 
 /// The next step for the broker that is being removed. `None` if its pod still belongs to the StatefulSet and
@@ -255,11 +313,30 @@ fn scale_in(seen: &Observed, cluster: &ClusterView) -> Plan {
         let message = format!("no broker {id} is known to the cluster, so its pod goes");
         return Plan::moving(ClusterAction::Lower { to, id }, "RemovingBroker", message).removing(id);
     };
+    if seen.removing != Some(id)
+        && let Some(plan) = await_drain(seen, cluster, broker)
+    {
+        return plan;
+    }
     if !broker.draining || seen.removing != Some(id) {
         let message = format!("broker {id} is drained: {} replicas are to move", broker.replicas);
         return Plan::moving(ClusterAction::Drain { id }, "Draining", message).removing(id);
     }
+    if let Some(message) = stop_obstacle(seen, id) {
+        return Plan::new(ClusterAction::Wait, Phase::Refused, "DataSetAside", message).removing(id);
+    }
     draining(broker, to)
+}
+
+/// Explains why a broker without replicas must stay.
+fn stop_obstacle(seen: &Observed, id: i32) -> Option<String> {
+    match &seen.set_aside {
+        SetAside::Data(sentence) => Some(format!("broker {id} stays: {sentence}")),
+        SetAside::Unknown if seen.deletes_volumes => Some(format!(
+            "broker {id} is down, and its volumes may hold data that was set aside: start it, or set spec.volumes to Retain"
+        )),
+        SetAside::Unknown | SetAside::Nothing => None,
+    }
 }
 
 fn draining(broker: &BrokerView, to: i32) -> Plan {
@@ -270,11 +347,18 @@ fn draining(broker: &BrokerView, to: i32) -> Plan {
     }
     if broker.stuck > 0 {
         let message = format!(
-            "broker {id} holds {left} replicas, of which {} cannot leave it: the other brokers have these partitions already, or these \
-             have no leader to copy from",
+            "broker {id} holds {left} replicas, of which {} cannot leave it: the other brokers have these partitions already, these \
+             have no leader to copy from, or their topics are deleted and not yet purged",
             broker.stuck
         );
         return Plan::new(ClusterAction::Wait, Phase::Refused, "DrainStuck", message).removing(id);
+    }
+    if broker.without_room > 0 {
+        let message = format!(
+            "broker {id} holds {left} replicas, of which {} fit on no other broker: enlarge the disks, delete data, or raise spec.brokers",
+            broker.without_room
+        );
+        return Plan::new(ClusterAction::Wait, Phase::Refused, "NoRoom", message).removing(id);
     }
     Plan::moving(ClusterAction::Wait, "Draining", format!("broker {id} is drained: {left} replicas are left"))
         .removing(id)
@@ -339,12 +423,8 @@ fn check_settled(seen: &Observed, cluster: &ClusterView) -> Plan {
             );
             return Plan::moving(ClusterAction::Wait, "Balancing", message);
         }
-        let since = seen.quiet_since.filter(|since| *since <= seen.now).unwrap_or(seen.now);
-        let quiet = Duration::try_from(seen.now.duration_since(since)).unwrap_or_default();
-        if quiet < seen.quiet {
-            let message = "all brokers are running; waiting to see whether partitions move".to_owned();
-            let plan = Plan::moving(ClusterAction::Wait, "Balancing", message);
-            return Plan { quiet_since: Some(since), ..plan };
+        if let Some(plan) = await_quiet(seen) {
+            return plan;
         }
     }
     if cluster.under_replicated > 0 {

@@ -11,6 +11,7 @@ fn seen(desired: i32, replicas: i32) -> Observed {
     let brokers = (1..=replicas).map(|id| broker(id, 9)).collect();
     Observed {
         desired,
+        one_at_a_time: false,
         id_offset: 0,
         set: SetView { replicas, first: 1, pods: replicas, selector: String::new() },
         pods: (1..=replicas).collect(),
@@ -23,6 +24,9 @@ fn seen(desired: i32, replicas: i32) -> Observed {
         }),
         moving: 0,
         largest_factor: 3,
+        drain_obstacle: None,
+        set_aside: SetAside::Nothing,
+        deletes_volumes: false,
         removing: None,
         pods_before: replicas,
         progressing: false,
@@ -262,4 +266,57 @@ fn an_unreachable_cluster_loses_no_broker() {
     assert_eq!(told(&now), (ClusterAction::Wait, "ClusterUnreachable", Some(4)));
     now.desired = 5;
     assert_eq!(told(&now), (ClusterAction::Raise { to: 5 }, "ScalingOut", Some(4)));
+}
+
+#[test]
+fn one_at_a_time_adds_the_next_broker_after_the_moves_of_the_last() {
+    let mut now = Observed { one_at_a_time: true, ..seen(6, 3) };
+    assert_eq!(told(&now), (ClusterAction::Raise { to: 4 }, "ScalingOut", None));
+    now.set.replicas = 4;
+    now.progressing = true;
+    assert_eq!(told(&now), (ClusterAction::Wait, "WaitingForBrokers", None));
+    cluster(&mut now).brokers.push(broker(4, 0));
+    now.moving = 2;
+    assert_eq!(told(&now), (ClusterAction::Wait, "Balancing", None));
+    now.moving = 0;
+    assert_eq!(told(&now), (ClusterAction::Wait, "Balancing", None));
+    now.quiet_since = decide(&now).quiet_since;
+    now.now = Timestamp::from_second(1_010).unwrap();
+    // A dead broker does not hold back its replacement.
+    one(&mut now, 2).fenced = true;
+    cluster(&mut now).under_replicated = 5;
+    assert_eq!(told(&now), (ClusterAction::Raise { to: 5 }, "ScalingOut", None));
+    now.cluster = Err("nobody".to_owned());
+    assert_eq!(told(&now), (ClusterAction::Wait, "ClusterUnreachable", None));
+    now.set.replicas = 0;
+    assert_eq!(told(&now), (ClusterAction::Raise { to: 1 }, "ScalingOut", None));
+}
+
+#[test]
+fn one_at_a_time_removes_a_broker_only_from_a_healthy_cluster() {
+    let mut now = Observed { one_at_a_time: true, moving: 1, ..seen(3, 5) };
+    assert_eq!(told(&now), (ClusterAction::Wait, "WaitingToRemove", None));
+    now.moving = 0;
+    cluster(&mut now).under_replicated = 1;
+    assert_eq!(told(&now), (ClusterAction::Wait, "WaitingToRemove", None));
+    cluster(&mut now).under_replicated = 0;
+    assert_eq!(told(&now), (ClusterAction::Drain { id: 5 }, "Draining", Some(5)));
+    // The drain's own moves do not stop it.
+    now.removing = Some(5);
+    one(&mut now, 5).draining = true;
+    now.moving = 4;
+    assert_eq!(told(&now), (ClusterAction::Wait, "Draining", Some(5)));
+}
+
+#[test]
+fn a_broker_whose_data_does_not_fit_is_not_drained() {
+    let mut now = Observed { drain_obstacle: Some("9 GiB are missing".to_owned()), ..seen(3, 4) };
+    assert_eq!(told(&now), (ClusterAction::Wait, "NoRoom", None));
+    assert!(decide(&now).message.ends_with("9 GiB are missing"));
+    one(&mut now, 4).replicas = 0;
+    assert_eq!(told(&now), (ClusterAction::Drain { id: 4 }, "Draining", Some(4)));
+    // The disks have filled during the drain.
+    now.removing = Some(4);
+    *one(&mut now, 4) = BrokerView { draining: true, without_room: 1, ..broker(4, 2) };
+    assert_eq!(told(&now), (ClusterAction::Wait, "NoRoom", Some(4)));
 }

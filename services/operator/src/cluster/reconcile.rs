@@ -7,7 +7,7 @@ use crate::crd::{
     Cluster, ClusterStatus, ConditionStatus, NewCondition, VolumePolicy, keep_message, seconds, set_condition,
 };
 use crate::metrics::Outcome;
-use crate::thalweg::{CallError, ClusterApi, ClusterView, Connect};
+use crate::thalweg::{CallError, ClusterApi, ClusterView, Connect, SetAside};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions};
@@ -15,7 +15,7 @@ use kube::runtime::controller::Action;
 use kube::{Api, Resource, ResourceExt};
 use serde_json::json;
 use std::sync::Arc;
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 
 const READY: &str = "Ready";
 const PROGRESSING: &str = "Progressing";
@@ -65,6 +65,8 @@ struct ClusterState<T> {
     view: ClusterView,
     moving: usize,
     largest_factor: i32,
+    drain_obstacle: Option<String>,
+    set_aside: SetAside,
 }
 
 impl<C: Connect> Reconciler<'_, C> {
@@ -83,7 +85,11 @@ impl<C: Connect> Reconciler<'_, C> {
                 format!("there is no StatefulSet {set_name} in this namespace: see spec.statefulSet");
             return self.refuse(status, "StatefulSetNotFound", message).await;
         };
-        let answer = self.query_cluster(&set).await;
+        let Some(desired) = self.cluster.spec.brokers else {
+            self.set_brokers(set_view(&set).replicas.max(1)).await?;
+            return Ok(self.done(Phase::Moving));
+        };
+        let answer = self.query_cluster(&set, desired, &status).await;
         if let (Ok(answer), Some(before)) = (&answer, &status.cluster_id)
             && !answer.view.continues(before)
         {
@@ -95,7 +101,7 @@ impl<C: Connect> Reconciler<'_, C> {
             );
             return self.refuse(status, "OtherCluster", message).await;
         }
-        let seen = self.observe(&set, &status, answer.as_ref()).await?;
+        let seen = self.observe(&set, desired, &status, answer.as_ref()).await?;
         // Plan the next step.
         let plan = decide(&seen);
         self.fill_status(&mut status, &seen, &plan);
@@ -121,16 +127,40 @@ impl<C: Connect> Reconciler<'_, C> {
         }
     }
 
+    /// Sets `spec.brokers`, without which an autoscaler cannot read the resource. Fails if the resource has changed.
+    async fn set_brokers(&self, brokers: i32) -> Result<(), ReconcileError> {
+        let patch = json!({"metadata": {"resourceVersion": self.cluster.resource_version()}, "spec": {"brokers": brokers}});
+        let params = PatchParams { field_manager: Some(FIELD_MANAGER.to_owned()), ..PatchParams::default() };
+        self.api.patch(&self.cluster.name_any(), &params, &Patch::Merge(patch)).await?;
+        Ok(())
+    }
+
     /// Asks the cluster for its state. If it does not answer, the next call connects again.
-    async fn query_cluster(&self, set: &StatefulSet) -> Result<ClusterState<C::Link>, CallError> {
+    async fn query_cluster(
+        &self,
+        set: &StatefulSet,
+        desired: i32,
+        status: &ClusterStatus,
+    ) -> Result<ClusterState<C::Link>, CallError> {
         let spec = &self.cluster.spec;
         let asked = async {
             let link = self.context.link(&spec.bootstrap).await?;
             let view = link.cluster().await?;
             let moving = link.moving().await?;
-            let fewer = set_view(set).replicas > spec.brokers;
+            let set = set_view(set);
+            let fewer = set.replicas > desired;
             let largest_factor = if fewer { link.largest_factor().await? } else { 0 };
-            Ok(ClusterState { link, view, moving, largest_factor })
+            let last = set.first.saturating_add(set.replicas - 1).saturating_add(spec.broker_id_offset);
+            let mut drain_obstacle = None;
+            if fewer && status.draining_broker.is_none() {
+                let unknown = |error: CallError| {
+                    Some(format!("the cluster does not say whether its data fits: {error}"))
+                };
+                drain_obstacle = link.drain_obstacle(last).await.unwrap_or_else(unknown);
+            }
+            let is_empty = view.broker(last).is_some_and(|broker| broker.replicas == 0);
+            let set_aside = if fewer && is_empty { link.set_aside(last).await? } else { SetAside::Nothing };
+            Ok(ClusterState { link, view, moving, largest_factor, drain_obstacle, set_aside })
         };
         let answer: Result<_, CallError> = asked.await;
         if answer.is_err() {
@@ -142,6 +172,7 @@ impl<C: Connect> Reconciler<'_, C> {
     async fn observe(
         &self,
         set: &StatefulSet,
+        desired: i32,
         status: &ClusterStatus,
         answer: Result<&ClusterState<C::Link>, &CallError>,
     ) -> Result<Observed, ReconcileError> {
@@ -149,13 +180,17 @@ impl<C: Connect> Reconciler<'_, C> {
         let pods = self.pods.list(&ListParams::default().labels(&view.selector)).await?.items;
         let before = status.conditions.iter().find(|condition| condition.type_ == PROGRESSING);
         Ok(Observed {
-            desired: self.cluster.spec.brokers,
+            desired,
+            one_at_a_time: self.cluster.spec.one_at_a_time,
             id_offset: self.cluster.spec.broker_id_offset,
             pods: ordinals(&set.name_any(), &pods),
             ready: ordinals(&set.name_any(), pods.iter().filter(|pod| is_ready(pod))),
             set: view,
             moving: answer.map_or(0, |answer| answer.moving),
             largest_factor: answer.map_or(0, |answer| answer.largest_factor),
+            drain_obstacle: answer.ok().and_then(|answer| answer.drain_obstacle.clone()),
+            set_aside: answer.map_or(SetAside::Unknown, |answer| answer.set_aside.clone()),
+            deletes_volumes: matches!(self.cluster.spec.volumes, VolumePolicy::Delete),
             cluster: answer.map(|answer| answer.view.clone()).map_err(ToString::to_string),
             removing: status.draining_broker,
             pods_before: status.brokers.unwrap_or(0),

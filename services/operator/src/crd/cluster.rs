@@ -84,9 +84,14 @@ pub enum VolumePolicy {
 ]))]
 pub struct ClusterSpec {
     /// How many brokers. Lowered, those with the highest numbers are drained and removed, one after the
-    /// other.
+    /// other. If it is missing, the operator sets it to the present number, so that an autoscaler can own it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000))]
-    pub brokers: i32,
+    pub brokers: Option<i32>,
+    /// Whether to add or remove only one broker at a time, and to wait for its moves before the next one. Set it
+    /// for an autoscaler.
+    #[serde(default)]
+    pub one_at_a_time: bool,
     /// The StatefulSet, in this namespace, that runs the brokers. Does not change.
     pub stateful_set: NamedRef,
     /// Brokers to begin with, each host:port.

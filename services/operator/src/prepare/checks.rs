@@ -117,7 +117,7 @@ mod tests {
     #[test]
     fn only_drained_brokers_are_removed() {
         let check = |replicas, draining, fenced| {
-            let brokers = vec![BrokerView { id: 4, replicas, draining, fenced, stuck: 0 }];
+            let brokers = vec![BrokerView { id: 4, replicas, draining, fenced, ..BrokerView::default() }];
             drained(4..=5, Ok(ClusterView { brokers, ..ClusterView::default() }))
         };
         assert!(check(0, true, false).is_ok() && check(0, false, true).is_ok());

@@ -90,7 +90,7 @@ pub fn prepare<'a>(
     release: &'a Release,
     describe: BoxFuture<'a, Result<ClusterView, String>>,
 ) -> BoxFuture<'a, Result<(), PrepareError>> {
-    // The future is boxed, so that it is compiled in this crate and not in each caller (ADR 24).
+    // The future is boxed, so that it is compiled in this crate and not in each caller.
     Box::pin(prepare_inner(kubernetes, release, describe))
 }
 

@@ -153,7 +153,7 @@ fn differences(wanted: &DesiredTopic, found: Option<&TopicView>) -> Vec<Change> 
         }
     }
     // The brokers set the first on new topics if it is the cluster's default. A promoted mirror sets the second.
-    let set_by_brokers = ["remote.storage.enable", thalweg_core::metadata::mirror::REPLACED_BY];
+    let set_by_brokers = ["remote.storage.enable", thalweg_types::successor::REPLACED_BY];
     let is_surplus =
         |key: &String| !wanted.configs.contains_key(key) && !set_by_brokers.contains(&key.as_str());
     let surplus = found.configs.iter().filter(|(key, _)| is_surplus(key));

@@ -17,7 +17,7 @@ use kube::{Api, Resource, ResourceExt};
 use serde_json::json;
 use std::sync::Arc;
 use thalweg_client::NewTopic;
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 
 /// Maximum number of pending changes in a status.
 const MAX_PENDING: usize = 50;
@@ -150,6 +150,7 @@ async fn sync_topic<C: Connect>(
         Plan::DryRun => {
             let mut message = format!("{} changes would be made: see status.pendingChanges", changes.len());
             if let Some(total) = new_total(&changes)
+                && !wanted.forces_partitions
                 && let Err(error) = link.check_growth(&wanted.name, total).await
             {
                 message = format!("{message}; {}", explanation(wanted, &error));
@@ -231,8 +232,10 @@ async fn apply<T: ClusterApi>(link: &T, wanted: &DesiredTopic, plan: &Plan) -> R
         }
         Plan::Alter { set, unset, grow } => {
             // If the partitions are refused, the configuration must not change either.
-            if let Some(total) = grow.filter(|_| !wanted.forces_partitions) {
-                link.check_growth(&wanted.name, total).await?;
+            if let Some(total) = grow
+                && !wanted.forces_partitions
+            {
+                link.check_growth(&wanted.name, *total).await?;
             }
             if !set.is_empty() || !unset.is_empty() {
                 link.configure_topic(&wanted.name, set.clone(), unset.clone()).await?;

@@ -5,7 +5,7 @@ use crate::status::StatusReason;
 use kube::ResourceExt;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_core::{TopicName, config};
+use thalweg_types::{TopicName, config};
 
 /// Maximum number of partitions in a topic.
 const MAX_PARTITIONS: i32 = 10_000;

@@ -6,7 +6,7 @@ use crate::crd::{Given, Permission};
 use crate::status::StatusReason;
 use crate::thalweg::UserView;
 use std::collections::BTreeSet;
-use thalweg_core::access::{AccessRule, PatternType, Principal, Quota, ResourceType};
+use thalweg_types::access::{AccessRule, PatternType, Principal, Quota, ResourceType};
 
 /// What to change.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -159,7 +159,7 @@ fn permission(rule: &AccessRule) -> Permission {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::access::ResourcePattern;
+    use thalweg_types::access::ResourcePattern;
 
     fn rule(operation: &str, resource: &str) -> AccessRule {
         let pattern: ResourcePattern = resource.parse().unwrap();

@@ -18,7 +18,7 @@ use kube::{Api, Resource, ResourceExt};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use thalweg_core::access::{MAX_LABEL_LEN, Principal, token_id};
+use thalweg_types::access::{MAX_LABEL_LEN, Principal, token_id};
 
 /// Brings a user to the requested state, or explains in the resource's status why that is not possible.
 pub async fn reconcile<C: Connect>(

@@ -5,7 +5,7 @@ use crate::status::StatusReason;
 use kube::ResourceExt;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use thalweg_core::access::{AccessRule, MIN_BYTE_RATE, Operation, Principal, Quota, ResourcePattern};
+use thalweg_types::access::{AccessRule, MIN_BYTE_RATE, Operation, Principal, Quota, ResourcePattern};
 
 /// The most rules of one user: the status lists them.
 const MAX_RULES: usize = 500;

@@ -5,7 +5,8 @@ use crate::bench::{
 };
 use crate::fake_thalweg::{FakeThalweg, fake_thalweg_state};
 use serde_json::{Value, json};
-use thalweg_core::ErrorCode;
+use thalweg_operator::thalweg::SetAside;
+use thalweg_types::ErrorCode;
 
 async fn bench(brokers: i32) -> Bench {
     let bench = Bench::start(FakeThalweg::with_brokers(brokers, 9)).await;
@@ -175,6 +176,26 @@ async fn a_broker_with_data_stays_even_if_the_description_says_it_is_empty() {
 }
 
 #[tokio::test]
+async fn a_broker_stays_while_it_may_have_data_that_was_set_aside() {
+    let bench = bench(4).await;
+    bench.put_cluster("demo", 3, &json!({"volumes": "Delete"}));
+    bench.thalweg.broker(4, |broker| broker.replicas = 0);
+    bench.thalweg.lock().set_aside = SetAside::Data("data of t-0 is set aside".to_owned());
+    bench.cluster("demo").await.unwrap();
+    for (fenced, cause) in [(false, "data of t-0"), (true, "is down")] {
+        bench.thalweg.broker(4, |broker| broker.fenced = fenced);
+        let ready = bench.cluster("demo").await.unwrap();
+        assert_eq!(status_and_reason(&ready), ("False", "DataSetAside"));
+        assert!(ready["message"].as_str().unwrap().contains(cause), "{ready}");
+        assert_eq!(replicas(&bench), 4);
+    }
+    bench.thalweg.broker(4, |broker| broker.fenced = false);
+    bench.thalweg.lock().set_aside = SetAside::Nothing;
+    bench.cluster("demo").await.unwrap();
+    assert_eq!(replicas(&bench), 3);
+}
+
+#[tokio::test]
 async fn a_drain_is_cancelled_when_the_broker_shall_stay() {
     let bench = bench(4).await;
     bench.put_cluster("demo", 3, &json!({}));
@@ -313,4 +334,33 @@ async fn a_deleted_resource_leaves_everything_as_it_is() {
     bench.api.delete(&cluster_path("demo"));
     bench.cluster("demo").await.unwrap();
     assert_eq!((bench.lines(), bench.thalweg.take_calls(), replicas(&bench)), (vec![], vec![], 4));
+}
+
+#[tokio::test]
+async fn an_autoscaler_begins_with_the_present_brokers_and_changes_one_at_a_time() {
+    let bench = bench(4).await;
+    let path = cluster_path("demo");
+    let scale = |brokers: i32| bench.api.change(&path, |cluster| cluster["spec"]["brokers"] = json!(brokers));
+    bench.put_cluster("demo", 0, &json!({"brokers": null, "oneAtATime": true}));
+    bench.cluster("demo").await.unwrap();
+    assert_eq!(bench.api.get(&path).unwrap()["spec"]["brokers"], 4);
+    assert_eq!(status_and_reason(&bench.cluster("demo").await.unwrap()), ("True", "AsWanted"));
+
+    scale(7);
+    for _ in 0..3 {
+        bench.cluster("demo").await.unwrap();
+        bench.play_set();
+    }
+    assert_eq!(replicas(&bench), 5);
+    bench.thalweg.join(5, 3);
+
+    scale(3);
+    bench.thalweg.lock().drain_obstacles.insert(5, "the others lack 9 GiB".to_owned());
+    let ready = bench.cluster("demo").await.unwrap();
+    assert_eq!(status_and_reason(&ready), ("False", "NoRoom"));
+    assert!(ready["message"].as_str().unwrap().contains("the others lack 9 GiB"), "{ready}");
+    assert_eq!(bench.thalweg.take_calls(), Vec::<String>::new());
+    bench.thalweg.lock().drain_obstacles.clear();
+    assert_eq!(status_and_reason(&bench.cluster("demo").await.unwrap()), ("False", "Draining"));
+    assert_eq!(bench.thalweg.take_calls(), ["drain 5"]);
 }

@@ -4,11 +4,11 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_client::NewTopic;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{AccessRule, Principal, Quota, TokenId, token_id, token_text};
 use thalweg_operator::thalweg::{
-    BrokerView, CallError, ClusterApi, ClusterView, Connect, TokenView, TopicView, UserView,
+    BrokerView, CallError, ClusterApi, ClusterView, Connect, SetAside, TokenView, TopicView, UserView,
 };
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{AccessRule, Principal, Quota, TokenId, token_id, token_text};
 
 #[derive(Default)]
 pub struct State {
@@ -19,6 +19,10 @@ pub struct State {
     pub has_keys: bool,
     pub moving: usize,
     pub largest_factor: i32,
+    /// Why the replicas of these brokers would not fit on the others.
+    pub drain_obstacles: BTreeMap<i32, String>,
+    /// What each running broker has set aside.
+    pub set_aside: SetAside,
     /// What `drain` returns instead of the broker's number of replicas.
     pub left_after_drain: Option<u32>,
     /// A broker that the controllers know but the cluster's description lacks.
@@ -122,7 +126,7 @@ impl FakeThalweg {
 }
 
 fn refused(code: ErrorCode) -> CallError {
-    let retriable = code.retriable() != thalweg_core::Retriable::No;
+    let retriable = code.retriable() != thalweg_types::Retriable::No;
     CallError { code: Some(code), retriable, message: format!("the cluster says {}", code.as_str()) }
 }
 
@@ -144,6 +148,16 @@ impl ClusterApi for FakeThalweg {
 
     async fn moving(&self) -> Result<usize, CallError> {
         Ok(self.up()?.moving)
+    }
+
+    async fn drain_obstacle(&self, broker: i32) -> Result<Option<String>, CallError> {
+        Ok(self.up()?.drain_obstacles.get(&broker).cloned())
+    }
+
+    async fn set_aside(&self, broker: i32) -> Result<SetAside, CallError> {
+        let state = self.up()?;
+        let is_running = state.view.broker(broker).is_some_and(|one| !one.fenced);
+        Ok(if is_running { state.set_aside.clone() } else { SetAside::Unknown })
     }
 
     async fn largest_factor(&self) -> Result<i32, CallError> {

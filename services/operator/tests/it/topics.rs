@@ -4,8 +4,8 @@ use crate::bench::{Bench, NAMESPACE, condition, status_and_reason, topic_path};
 use crate::fake_thalweg::FakeThalweg;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use thalweg_core::ErrorCode;
 use thalweg_operator::thalweg::TopicView;
+use thalweg_types::ErrorCode;
 
 async fn bench() -> Bench {
     let bench = Bench::start(FakeThalweg::with_brokers(3, 0)).await;
@@ -299,16 +299,18 @@ async fn partitions_that_move_keys_need_a_consent_for_that_number() {
     bench.thalweg.take_calls();
     for (spec, reason, calls) in [
         (json!({"partitions": 4, "dryRun": true}), "DryRun", &[][..]),
+        (json!({"partitions": 4, "forcePartitions": 4, "dryRun": true}), "DryRun", &[]),
         (json!({"partitions": 4, "config": {"retention.ms": 1000}}), "ForceRequired", &[]),
         (json!({"partitions": 4, "forcePartitions": 4}), "InSync", &["grow events to 4"]),
         (json!({"partitions": 5, "forcePartitions": 4}), "ForceRequired", &[]),
     ] {
         let remedy = format!("spec.forcePartitions: {}", spec["partitions"]);
+        let lacks_consent = spec["forcePartitions"] != spec["partitions"];
         bench.put_topic("events", spec);
         assert_eq!(status_and_reason(&bench.topic("events").await.unwrap().unwrap()).1, reason);
         assert_eq!(bench.thalweg.take_calls(), calls);
         let message = status(&bench, "events")["conditions"][0]["message"].to_string();
-        assert_eq!(message.contains(&remedy), calls.is_empty(), "{message}");
+        assert_eq!(message.contains(&remedy), lacks_consent, "{message}");
     }
 }
 

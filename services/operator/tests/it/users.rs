@@ -3,8 +3,8 @@
 use crate::bench::{Bench, condition, secret_path, status_and_reason, user_path};
 use crate::fake_thalweg::FakeThalweg;
 use serde_json::{Value, json};
-use thalweg_core::access::{AccessRule, ResourcePattern};
 use thalweg_operator::thalweg::{TokenView, UserView};
+use thalweg_types::access::{AccessRule, ResourcePattern};
 
 const USER: &str = "user:billing";
 
@@ -183,7 +183,7 @@ async fn an_interrupted_change_leaves_nothing_behind() {
     bench.put_user("billing", permissions(&["invoices"]));
     // The operator gives the rule and dies: the cluster has it, and the status has only what was written
     // before.
-    bench.thalweg.lock().refuse = Some(thalweg_core::ErrorCode::Throttled);
+    bench.thalweg.lock().refuse = Some(thalweg_types::ErrorCode::Throttled);
     assert!(bench.user("billing").await.is_err());
     let user = bench.api.get(&user_path("billing")).unwrap();
     assert_eq!(user["status"]["given"]["permissions"][0]["resources"], json!(["topic:invoices"]));

@@ -27,6 +27,8 @@ pub(crate) struct Comparison {
     holds: Holds,
     /// `None` is null.
     operand: Option<Box<Operand>>,
+    /// Whether text equals the operand only if it has the same bytes.
+    is_exact: bool,
 }
 
 /// An operand in each form that it has.
@@ -59,7 +61,7 @@ impl Comparison {
         if !needs_order(holds) {
             operand.written_as = Type::Text;
         }
-        Comparison { holds, operand: Some(Box::new(operand)) }
+        Comparison { holds, operand: Some(Box::new(operand)), is_exact: false }
     }
 
     /// A comparison with `null`, a number, a time, or other text.
@@ -68,12 +70,32 @@ impl Comparison {
         if exact(word).is_some() {
             operand.written_as = Type::Number;
         }
-        Comparison { holds, operand: (word != "null").then(|| Box::new(operand)) }
+        Comparison { holds, operand: (word != "null").then(|| Box::new(operand)), is_exact: false }
+    }
+
+    /// The same comparison for a key or a header, in which `12E3` is not `12000`.
+    pub(crate) fn of_identifier(self) -> Comparison {
+        Comparison { is_exact: !needs_order(self.holds), ..self }
+    }
+
+    /// Whether the operand is null.
+    pub(crate) fn is_with_null(&self) -> bool {
+        self.operand.is_none()
+    }
+
+    /// The only text for which the comparison holds.
+    pub(crate) fn only_text(&self) -> Option<&[u8]> {
+        let operand = self.operand.as_ref()?;
+        let is_equality = self.is_exact && (self.holds)(Some(Equal));
+        is_equality.then_some(operand.text.as_bytes())
     }
 
     /// Tests a whole key, value or header.
     pub(crate) fn test_bytes(&self, data: Option<&[u8]>) -> Outcome {
-        self.test(data, Operand::relate_bytes)
+        match self.is_exact {
+            true => self.test(data, Operand::relate_exactly),
+            false => self.test(data, Operand::relate_bytes),
+        }
     }
 
     /// Tests a field of JSON. An array passes if one of its elements does.
@@ -117,6 +139,13 @@ impl Operand {
             if seconds.is_some() { Type::Duration } else { time.map_or(Type::Text, type_of_time) };
         let number = Exact::parse(text.strip_prefix('+').unwrap_or(&text));
         Operand { number, binary: Number::parse(&text), time, seconds, written_as, text }
+    }
+
+    fn relate_exactly(&self, data: &[u8]) -> Relation {
+        if self.written_as != Type::Text && is_binary(data) {
+            return self.relate_bytes(data);
+        }
+        self.byte_by_byte(data)
     }
 
     fn relate_bytes(&self, data: &[u8]) -> Relation {

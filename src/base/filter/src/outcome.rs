@@ -18,6 +18,12 @@ pub(crate) enum Doubt {
     Unlike { data: Type, operand: Type },
     /// Its field may be in a Protobuf `Any` that decoding has left as bytes.
     UnreadAny,
+    /// Its field may be deeper in the JSON than the filter looks.
+    TooDeep,
+    /// Its field may be in data that begins like JSON, but does not parse.
+    InvalidJson,
+    /// It looks at a key or a value that is not decoded with its schema.
+    Undecoded,
 }
 
 /// The type of one side of a comparison.
@@ -41,6 +47,11 @@ impl From<bool> for Outcome {
 }
 
 impl Outcome {
+    /// Whether it is open because the operand is a time, and the data is none.
+    pub(crate) fn lacks_time(self) -> bool {
+        matches!(self, Outcome::Open(Doubt::Unlike { operand: Type::Time | Type::TimeOfDay, .. }))
+    }
+
     /// The result if one of two tests is enough. The other one runs only if it can matter.
     pub(crate) fn or(self, other: impl FnOnce() -> Outcome) -> Outcome {
         if self == Outcome::Holds { self } else { self.max(other()) }
@@ -49,13 +60,19 @@ impl Outcome {
 
 impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Doubt::Unlike { data, operand } = *self else {
-            return f.write_str("looks into an Any whose type the schema does not import");
+        let (data, operand) = match *self {
+            Doubt::Unlike { data, operand } => (data, operand),
+            Doubt::UnreadAny => {
+                return f.write_str("looks into an Any whose type the schema does not import");
+            }
+            Doubt::TooDeep => return f.write_str("looks into JSON with too many levels"),
+            Doubt::InvalidJson => return f.write_str("looks into JSON that is not valid"),
+            Doubt::Undecoded => return f.write_str("looks at data that is not decoded"),
         };
         write!(f, "compares {} in the record with {}", data.name(), operand.name())?;
         f.write_str(match (data, operand) {
             (Type::Number, Type::Time | Type::TimeOfDay) => {
-                "; give a number, or decode with ISO times (--iso-times, iso_times)"
+                "; give a number. A search can also decode a schema's times as ISO times (--iso-times, iso_times)"
             }
             (Type::Time, _) => "; give a time such as 2026-01-31T12:00:00Z",
             (Type::TimeOfDay, _) => "; give a time such as 09:30",

@@ -124,6 +124,11 @@ fn an_error_names_its_cause() {
         (format!("value{}=1", ".a".repeat(17)), "16 names"),
         (r#"key="open"#.to_owned(), "quote"),
         (r#"key="a" b"#.to_owned(), "AND"),
+        ("(key=a OR key=b".to_owned(), "not closed"),
+        ("key=a OR ".to_owned(), "missing"),
+        ("()".to_owned(), "missing"),
+        ("(".repeat(MAX_BYTES), "16 parentheses"),
+        ("NOT ".repeat(MAX_BYTES / 4), "16 parentheses"),
     ] {
         let error = filter.parse::<Filter>().unwrap_err().to_string();
         assert!(error.contains(cause), "{error}");
@@ -218,14 +223,212 @@ fn a_decoded_key_has_the_type_of_its_json() {
     assert!(matches!(judge(r#"{"id":7}"#, "key=7"), Verdict::Open(_)));
 }
 
+fn tenant(name: &str) -> [Header<'_>; 1] {
+    [Header { key: b"tenant", value: Some(name.as_bytes()) }]
+}
+
 #[test]
-fn or_is_refused_unless_it_is_in_quotes() {
-    for filter in ["key=a OR key=b", "a OR b", "value:a OR b", r#"key="a" OR key="b""#] {
-        assert!(filter.parse::<Filter>().is_err_and(|why| why.to_string().contains("no OR")), "{filter}");
+fn not_binds_closer_than_and_and_that_closer_than_or() {
+    let holds = |filter| matches(filter, Some(b"f(x)"), Some(b"a OR b"), &tenant("small"));
+    for filter in [
+        "header.tenant=small OR key=none",
+        "key=none AND key=none OR header.tenant=small",
+        "NOT key=none AND NOT(header.missing=1 OR value:z)",
+        "( key=none OR (key=f(x)) ) AND (header.tenant: )",
+        r#"(key="none" OR value="a OR b")"#,
+        "header.tenant: OR key=none",
+        "NOT NOT key=f(x)",
+        "a or b",
+        "x)",
+        "text:(x",
+    ] {
+        assert!(holds(filter), "{filter}");
     }
-    for filter in [r#"key="a OR b""#, "a or b"] {
-        let verdict =
-            filter.parse::<Filter>().unwrap().judge((Some(b"a OR b"), None), None, std::iter::empty);
-        assert_eq!(verdict, Verdict::Match, "{filter}");
+    for filter in [
+        "key=none AND (key=none OR header.tenant=small)",
+        "NOT header.tenant=small OR key=none",
+        "NOT (key=none OR header.tenant=small)",
+        "NOTHING",
+        "text:NOT z",
+    ] {
+        assert!(!holds(filter), "{filter}");
+    }
+}
+
+#[test]
+fn an_open_condition_counts_only_if_the_result_depends_on_it() {
+    assert_eq!(judge_field("true", "=1 OR value.b=1"), Verdict::Match);
+    assert_eq!(judge_field("true", "=1 AND value.b=2"), Verdict::Miss);
+    assert!(matches!(judge_field("true", "=1 OR value.b=2"), Verdict::Open(_)));
+    assert!(matches!(judge_field("true", "=true AND NOT value.a=1"), Verdict::Open(_)));
+    let deep = format!("{}{{\"id\":1}}{}", "[".repeat(40), "]".repeat(40));
+    assert!(matches!(judge_field(&deep, ".id=1"), Verdict::Open(_)));
+}
+
+fn judge_value(value: &[u8], filter: &str) -> Verdict {
+    filter.parse::<Filter>().unwrap().judge((None, Some(value)), None, std::iter::empty)
+}
+
+#[test]
+fn a_field_of_invalid_json_is_open() {
+    let values: [&[u8]; 6] = [
+        br#"{"event":"lost","kg":NaN}"#,
+        b"{\"event\":\"lost\",\"city\":\"Z\xfcrich\"}",
+        b"{\"event\":\"lost\",\"note\":\"a\tb\"}",
+        b"\xef\xbb\xbf {\"event\":\"lost\",",
+        br#"[ {"event":"lost"}, NaN]"#,
+        br#"[[1], {"event":"lo"#,
+    ];
+    for value in values {
+        for filter in ["value.event=lost", "value.event!=lost", "NOT value.event=lost", "value.event:"] {
+            let verdict = judge_value(value, filter);
+            let is_open = matches!(&verdict, Verdict::Open(why) if why.contains("not valid"));
+            assert!(is_open, "{filter} on {}: {verdict:?}", value.escape_ascii());
+        }
+    }
+    assert!(matches!(judge_value(b"[7, NaN]", "value.0=7"), Verdict::Open(_)));
+}
+
+#[test]
+fn plain_text_has_no_fields() {
+    let values: [&[u8]; 5] =
+        [b"", b"event=lost", b"\xff\xfe", b"[2026-01-01] Z\xfcrich", br#"[INFO] got {"event":"lost"}"#];
+    for value in values {
+        assert_eq!(judge_value(value, "value.event=lost"), Verdict::Miss, "{}", value.escape_ascii());
+    }
+}
+
+#[test]
+fn keys_and_headers_equal_only_the_same_text() {
+    for (data, other) in
+        [("12000", "12E3"), ("0E451234", "0E998877"), ("1.0", "1"), ("2026-01-31", "2026-01-31T00:00Z")]
+    {
+        let holds = |filter: String| matches(&filter, Some(data.as_bytes()), None, &tenant(data));
+        for part in ["key", "header.tenant"] {
+            assert!(holds(format!("{part}={data}")) && holds(format!("{part}!={other}")), "{part} {data}");
+            assert!(!holds(format!("{part}={other}")), "{part} {data}");
+            assert!(holds(format!("{part}>={other}")), "an order is that of the values: {part} {data}");
+        }
+    }
+    assert!(matches("key=300", Some(&300_i64.to_be_bytes()), None, &[]));
+}
+
+#[test]
+fn only_a_key_that_each_match_needs_is_named() {
+    let only_key = |filter: &str| filter.parse::<Filter>().unwrap().only_key().map(<[u8]>::to_vec);
+    assert_eq!(only_key(r#"value:x AND (key="a b")"#), Some(b"a b".to_vec()));
+    for filter in ["key=a OR key=b", "NOT key=a", "key!=a", "key>=a", "key=null", "key.id=a", "key:a", ""] {
+        assert_eq!(only_key(filter), None, "{filter}");
+    }
+}
+
+#[test]
+fn data_that_names_a_schema_is_never_judged_by_its_bytes_alone() {
+    let data = (None, Some(&b"\0\0\0\0\x07abc"[..]));
+    let value = thalweg_proto::v1::DecodedData {
+        problem: "it names an unknown schema".to_owned(),
+        schema_id: Some(7),
+        ..Default::default()
+    };
+    let undecoded = DecodedRecord { key: None, value: Some(value) };
+    for (filter, known) in [
+        ("value.id=1", None),
+        ("NOT value.id=1", None),
+        ("NOT value!=x", None),
+        ("header.tenant=small AND value.id=1", None),
+        ("value.id=1 AND header.tenant=big", Some(Verdict::Miss)),
+        ("value.id=1 OR header.tenant=small", Some(Verdict::Match)),
+    ] {
+        let parsed: Filter = filter.parse().unwrap();
+        let headers = || tenant("small").into_iter();
+        assert_eq!(parsed.judge_before_decoding(data, headers), known, "{filter}");
+        match parsed.judge(data, Some(&undecoded), headers) {
+            Verdict::Undecoded(_) => assert_eq!(known, None, "{filter}"),
+            verdict => assert_eq!(Some(verdict), known, "{filter}"),
+        }
+    }
+}
+
+#[test]
+fn a_search_refuses_only_what_is_nearly_certainly_a_mistake() {
+    for filter in ["header.e=a or header.e=b", "value.kg>5 and key:a", "header.e='a'", "headers.e=a"] {
+        assert!(filter.parse::<Filter>().is_err() && Filter::strict(filter).is_err(), "{filter}");
+    }
+    for filter in ["value=lock and key", "key=it's", r#"key="'a'""#, "text:headers.e=a", "a or key=b"] {
+        assert!(filter.parse::<Filter>().is_ok(), "{filter}");
+    }
+}
+
+#[test]
+fn a_strict_filter_has_no_likely_mistakes() {
+    for filter in [
+        "tenant=small",
+        "header.tenant=small OR big",
+        "header.tenant: or key=none",
+        "key=a||key=b",
+        "key=a OR",
+        "key=a AND ",
+        "header.retry: AND",
+        "key=a)",
+        "key=",
+        " ",
+        "header.event<>scanned",
+        "header.urgent or header.x=1",
+        "header.event not = x",
+        "header.event~=x",
+        "value.items[0].sku=a",
+        "key:a || key:b",
+        "header.a:x && header.b=1",
+        "header.a:x OR(key=b)",
+        "header.a:x\nOR key=b",
+        r#"key:"a" or key:"b""#,
+        "header.event:'lost'",
+        "header.event=delivered,lost",
+        "key=order-*",
+    ] {
+        assert!(filter.parse::<Filter>().is_ok() && Filter::strict(filter).is_err(), "{filter}");
+    }
+    for filter in [
+        "",
+        r#"key="a or b" OR NOT (header.retry: AND text:"two words")"#,
+        r#"key="order-*" OR header."a b"="x,y" OR key:"a || b""#,
+        "value.total > 100 AND value.at>2026-01-31T13:00+01:00",
+        "header.x-b3.id=a/b_c@zürich",
+    ] {
+        assert!(filter.parse::<Filter>().is_ok() && Filter::strict(filter).is_ok(), "{filter}");
+    }
+}
+
+#[test]
+fn quotes_around_the_whole_text_of_a_part_are_not_searched() {
+    let found = [r#"value:"lost""#, r#"(value:"lost OR found") AND text:"(" "#];
+    check("(lost OR found)", &found, &[r#""lost""#, r#"value:\"lost\""#]);
+    check(r#"{"id":7}"#, &[r#"value:"id": 7"#], &[r#"value:"id": 8"#]);
+}
+
+#[test]
+fn a_field_of_data_that_is_not_decoded_is_open() {
+    let value = b"\0\0\0\0\x07abc";
+    for filter in ["value.id=1", "NOT value.id=1"] {
+        assert!(matches!(judge_value(value, filter), Verdict::Open(_)), "{filter}");
+    }
+    assert_eq!(judge_value(value, "value:abc"), Verdict::Match);
+}
+
+#[test]
+fn a_tombstone_is_kept_if_the_deleted_value_might_have_matched() {
+    let data = (Some(&b"u1"[..]), None);
+    for (text, verdict) in [
+        ("value.region=eu", Verdict::Match),
+        ("NOT value.region=eu", Verdict::Match),
+        ("value:eu AND text:eu AND key=u1", Verdict::Match),
+        ("value.region=eu AND key=u2", Verdict::Miss),
+        ("value.region=eu AND header.tenant=big", Verdict::Miss),
+        ("value.region=eu AND value!=null", Verdict::Miss),
+        ("NOT text:u1", Verdict::Miss),
+    ] {
+        let filter = Filter::strict(text).unwrap().keeping_tombstones();
+        assert_eq!(filter.judge(data, None, std::iter::empty), verdict, "{text}");
+        assert_eq!(filter.judge_before_decoding(data, std::iter::empty), Some(verdict), "{text}");
     }
 }

@@ -126,7 +126,8 @@ fn escaped(text: &[u8]) -> Option<(char, usize)> {
     if let Some(at) = br#""\/bfnrt"#.iter().position(|letter| Some(letter) == text.get(1)) {
         return Some((b"\"\\/\x08\x0c\n\r\t"[at].into(), 2));
     }
-    let units = text.chunks_exact(6).take(2).map_while(|escape| hex_number(escape.strip_prefix(br"\u")?));
+    let (escapes, _) = text.as_chunks::<6>();
+    let units = escapes.iter().take(2).map_while(|escape| hex_number(escape.strip_prefix(br"\u")?));
     let sign = char::decode_utf16(units).next()?.ok()?;
     Some((sign, 6 * sign.len_utf16()))
 }

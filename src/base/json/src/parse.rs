@@ -4,9 +4,9 @@
 use crate::walk;
 use base64::Engine;
 use serde::Deserialize;
-use thalweg_core::Timestamp;
-use thalweg_core::units::check_epoch_millis;
 use thalweg_proto::v1::DataOrigin;
+use thalweg_types::Timestamp;
+use thalweg_types::units::check_epoch_millis;
 
 /// The fields of an exported record.
 const FIELDS: [&str; 7] = ["headers", "key", "offset", "partition", "timestamp", "topic", "value"];
@@ -33,8 +33,6 @@ pub struct Exported {
     pub origins: [Option<DataOrigin>; 2],
     /// Whether the decoding of the key and of the value has failed. They are then bytes, and must not be encoded.
     pub has_problem: [bool; 2],
-    /// Whether the line has all fields, as they are printed.
-    pub is_complete: bool,
     /// Whether the line has a partition and an offset, as the records of a read do.
     pub has_position: bool,
     /// The name of an ignored field that may be the sender's own data, because the line has no position in a log.
@@ -44,7 +42,7 @@ pub struct Exported {
 /// Returns whether a line is certainly an exported record: it has all fields, as they are printed, and no others.
 pub fn is_export(line: &[u8]) -> bool {
     // Fast path: most lines are no JSON objects.
-    line.trim_ascii_start().starts_with(b"{") && parse(line).is_ok_and(|record| record.is_complete)
+    line.trim_ascii_start().starts_with(b"{") && fields(line).is_ok_and(|fields| is_complete(&fields))
 }
 
 fn is_complete((found, decodings): &Fields<'_>) -> bool {
@@ -64,9 +62,7 @@ fn is_complete((found, decodings): &Fields<'_>) -> bool {
 
 /// Parses a line. Only `value` is required.
 pub fn parse(line: &[u8]) -> Result<Exported, String> {
-    let fields = fields(line)?;
-    let is_complete = is_complete(&fields);
-    let ([headers, key, offset, partition, timestamp, topic, value], decodings) = fields;
+    let ([headers, key, offset, partition, timestamp, topic, value], decodings) = fields(line)?;
     let has_position = partition.is_some() && offset.is_some();
     let ignored_field = match (topic, offset) {
         (Some(_), _) if !has_position => Some("topic"),
@@ -96,7 +92,6 @@ pub fn parse(line: &[u8]) -> Result<Exported, String> {
         key: data("key", key.unwrap_or("null"), is_decoded[0])?,
         value: data("value", value, is_decoded[1])?,
         headers,
-        is_complete,
         has_position,
         ignored_field,
         has_problem: decodings.each_ref().map(|decoding| decoding.has_problem),
@@ -231,8 +226,8 @@ mod tests {
     use super::*;
     use crate::record_json;
     use serde_json::json;
-    use thalweg_core::batch::{BatchBuilder, BatchIter, Header, ProducerStamp};
-    use thalweg_core::compression::Compression;
+    use thalweg_types::batch::{BatchBuilder, BatchIter, Header, ProducerStamp};
+    use thalweg_types::compression::Compression;
 
     fn line(key: Option<&[u8]>, value: Option<&[u8]>, timestamp: i64) -> Vec<u8> {
         let headers = [

@@ -1,8 +1,10 @@
 //! Records as JSON, for `consume`, `log dump` and the HTTP API.
 
 use serde_json::{Value, json};
-use thalweg_core::batch::RecordView;
-use thalweg_proto::v1::{DecodedRecord, DelayedRecord, TopicDelays};
+use thalweg_proto::v1::{
+    CancelDelayedRecordsResponse, DecodedRecord, DelayedRecord, RescheduleDelayedRecordsResponse, TopicDelays,
+};
+use thalweg_types::batch::RecordView;
 
 /// Separates the names in `DecodedData.message` if the data can be either of two Protobuf messages.
 pub const BETWEEN_MESSAGES: &str = " or ";
@@ -55,6 +57,21 @@ pub fn delayed_json(delayed: &DelayedRecord) -> Value {
     (json["delay_id"], json["due_ms"]) = (json!(delayed.id), json!(delayed.due_ms));
     (json["stored_ms"], json["undeliverable"]) = (json!(delayed.stored_ms), json!(delayed.undeliverable));
     json
+}
+
+/// The result of a cancellation of delayed records.
+pub fn cancellation_json(response: &CancelDelayedRecordsResponse) -> Value {
+    json!({"cancelled": response.cancelled, "too_late": response.too_late, "missing_ids": response.missing_ids})
+}
+
+/// The result of a rescheduling of delayed records.
+pub fn rescheduling_json(response: &RescheduleDelayedRecordsResponse) -> Value {
+    json!({
+        "rescheduled": response.rescheduled,
+        "too_late": response.too_late,
+        "due_ms": response.due_ms,
+        "missing_ids": response.missing_ids,
+    })
 }
 
 /// The counts of a topic's delayed records.

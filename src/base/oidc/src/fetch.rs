@@ -5,7 +5,6 @@ use crate::provider::ProviderError;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_tls::tokio_rustls::rustls::crypto::ring;
 use ureq::Agent;
 use ureq::config::RedirectAuthHeaders;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
@@ -23,7 +22,7 @@ pub fn agent(ca_file: Option<&Path>) -> Result<Agent, ProviderError> {
     let cas: Vec<_> = cas.iter().map(|ca| Certificate::from_der(ca).to_owned()).collect();
     let tls = TlsConfig::builder()
         .root_certs(RootCerts::new_with_certs(&cas))
-        .unversioned_rustls_crypto_provider(Arc::new(ring::default_provider()));
+        .unversioned_rustls_crypto_provider(Arc::new(thalweg_tls::crypto_provider()));
     let config = Agent::config_builder()
         .tls_config(tls.build())
         .https_only(true)

@@ -60,8 +60,8 @@ impl Keys {
         struct Set {
             keys: Vec<Value>,
         }
-        let set: Set = serde_json::from_str(&thalweg_tls::decode_text(json))
-            .map_err(|error| invalid(error.to_string()))?;
+        let text = thalweg_tls::decode_text(json).map_err(|error| invalid(error.to_string()))?;
+        let set: Set = serde_json::from_str(&text).map_err(|error| invalid(error.to_string()))?;
         let keys = set.keys.into_iter().filter_map(|key| serde_json::from_value(key).ok()).collect();
         Ok(Keys { keys, other_issuer: None })
     }

@@ -1,6 +1,6 @@
 //! [`Provider`]: fetches the keys of a provider, and remembers the tokens that it has verified.
 
-use crate::source::Source;
+use crate::source::KeySource;
 use crate::{Expected, Identity, Keys, TokenError};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -50,7 +50,7 @@ pub struct ProviderError(pub String);
 /// Verifies the tokens of one provider.
 pub struct Provider {
     config: ProviderConfig,
-    source: Arc<Source>,
+    source: Arc<KeySource>,
     /// Why the last attempt to fetch the keys has failed.
     problem: Mutex<Option<String>>,
     keys: ArcSwap<Keys>,
@@ -71,7 +71,7 @@ impl Provider {
     /// Reads the files of the settings. The keys are fetched when the first token arrives.
     pub fn new(config: ProviderConfig) -> Result<Provider, ProviderError> {
         Ok(Provider {
-            source: Arc::new(Source::of(&config)?),
+            source: Arc::new(KeySource::of(&config)?),
             config,
             problem: Mutex::default(),
             keys: ArcSwap::default(),

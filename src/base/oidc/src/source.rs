@@ -1,4 +1,4 @@
-//! [`Source`]: gets the keys of a provider, from a file or by its description.
+//! [`KeySource`]: gets the keys of a provider, from a file or by its description.
 
 use crate::{Keys, ProviderConfig, ProviderError, fetch};
 use serde::Deserialize;
@@ -15,15 +15,15 @@ struct Description {
 }
 
 /// Where the keys come from.
-pub(crate) enum Source {
+pub(crate) enum KeySource {
     File(PathBuf),
     Described { agent: Agent, url: String, issuer: Option<String>, token_file: Option<PathBuf> },
 }
 
-impl Source {
-    pub(crate) fn of(config: &ProviderConfig) -> Result<Source, ProviderError> {
+impl KeySource {
+    pub(crate) fn of(config: &ProviderConfig) -> Result<KeySource, ProviderError> {
         if let Some(path) = &config.keys_file {
-            let source = Source::File(path.clone());
+            let source = KeySource::File(path.clone());
             return source.fetch().map(|_| source);
         }
         let usual = || format!("{}/.well-known/openid-configuration", config.issuer.trim_end_matches('/'));
@@ -34,22 +34,22 @@ impl Source {
         // A description at another address may name a template, or another issuer with the same keys.
         let issuer = config.discovery_url.is_none().then(|| config.issuer.clone());
         let agent = fetch::agent(config.ca_file.as_deref())?;
-        Ok(Source::Described { agent, url, issuer, token_file: config.token_file.clone() })
+        Ok(KeySource::Described { agent, url, issuer, token_file: config.token_file.clone() })
     }
 
     /// Returns the current keys. Blocks.
     pub(crate) fn fetch(&self) -> Result<Keys, ProviderError> {
         let parse = |json: &[u8], from: &dyn std::fmt::Display| {
-            Keys::parse(json).map_err(|_| ProviderError(format!("{from} is not a set of keys in JSON")))
+            Keys::parse(text(json, from)?.as_bytes())
+                .map_err(|_| ProviderError(format!("{from} is not a set of keys in JSON")))
         };
         let (agent, url, issuer, token_file) = match self {
-            Source::File(path) => return parse(&read(path)?, &path.display()),
-            Source::Described { agent, url, issuer, token_file } => (agent, url, issuer, token_file),
+            KeySource::File(path) => return parse(&read(path)?, &path.display()),
+            KeySource::Described { agent, url, issuer, token_file } => (agent, url, issuer, token_file),
         };
-        let token =
-            token_file.as_deref().map(read).transpose()?.map(|bytes| thalweg_tls::decode_text(&bytes));
+        let token = token_file.as_deref().map(|path| text(&read(path)?, &path.display())).transpose()?;
         let token = token.as_deref().map(str::trim);
-        let description = thalweg_tls::decode_text(&fetch::get(agent, url, token)?);
+        let description = text(&fetch::get(agent, url, token)?, url)?;
         let description: Description =
             serde_json::from_str(&description).map_err(|error| ProviderError(format!("{url}: {error}")))?;
         if let Some(issuer) = issuer.as_ref().filter(|issuer| **issuer != description.issuer) {
@@ -59,6 +59,13 @@ impl Source {
         keys.other_issuer = description.access_token_issuer.filter(|_| issuer.is_some());
         Ok(keys)
     }
+}
+
+/// Decodes what was read from a file or a URL.
+fn text(bytes: &[u8], from: &dyn std::fmt::Display) -> Result<String, ProviderError> {
+    let text = thalweg_tls::decode_text(bytes)
+        .map_err(|error| ProviderError(format!("cannot read {from}: {error}")))?;
+    Ok(text.into_owned())
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, ProviderError> {

@@ -2,7 +2,16 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+
+/// How long a holder may be stalled when just over half of the budget is used.
+const LONGEST_STALL: Duration = Duration::from_secs(30);
+/// How long a holder may be stalled when the budget has no spare room.
+const SHORTEST_STALL: Duration = Duration::from_secs(2);
+/// How often a holder checks that, while over half of the budget is used.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Counts bytes in memory against a limit, over all connections.
 ///
@@ -14,10 +23,12 @@ pub struct ByteBudget {
     limit: usize,
     used: AtomicUsize,
     freed: Notify,
+    over_half: Notify,
     // One permit; see `room_or_turn`.
     turn: Arc<Semaphore>,
     refused: AtomicU64,
     held_back: AtomicU64,
+    reclaimed: AtomicU64,
 }
 
 impl ByteBudget {
@@ -27,9 +38,11 @@ impl ByteBudget {
             limit,
             used: AtomicUsize::new(0),
             freed: Notify::new(),
+            over_half: Notify::new(),
             turn: Arc::new(Semaphore::new(1)),
             refused: AtomicU64::new(0),
             held_back: AtomicU64::new(0),
+            reclaimed: AtomicU64::new(0),
         })
     }
 
@@ -41,6 +54,11 @@ impl ByteBudget {
     /// How many times a caller had to wait for room.
     pub fn held_back(&self) -> u64 {
         self.held_back.load(Ordering::Relaxed)
+    }
+
+    /// How many stalled holders had to give up their bytes.
+    pub fn reclaimed(&self) -> u64 {
+        self.reclaimed.load(Ordering::Relaxed)
     }
 
     /// Counts one request as refused.
@@ -65,6 +83,56 @@ impl ByteBudget {
 
     /// Waits until another request may be read. Cancel safe.
     pub async fn room(&self) {
+        self.wait_until_below(self.limit).await;
+    }
+
+    /// Whether less than three quarters are used. Callers that can wait use only this much, and leave the rest to
+    /// those that would be refused.
+    pub fn has_spare_room(&self) -> bool {
+        self.used() < self.spare_limit()
+    }
+
+    /// Waits until there is [spare room](ByteBudget::has_spare_room). Cancel safe.
+    pub async fn spare_room(&self) {
+        self.wait_until_below(self.spare_limit()).await;
+    }
+
+    fn spare_limit(&self) -> usize {
+        self.limit - self.limit / 4
+    }
+
+    /// Waits until a holder must give up its bytes, because it is stalled and others need them. `stalled_since`
+    /// returns the time of its last progress, or `None` if it holds nothing. Cancel safe.
+    pub async fn reclaim(&self, stalled_since: impl Fn() -> Option<Instant>) {
+        loop {
+            // It gets the wake-ups from its creation on, so none is lost after the check.
+            let over_half = self.over_half.notified();
+            let Some(allowed) = self.allowed_stall() else {
+                over_half.await;
+                continue;
+            };
+            let stalled = stalled_since().map_or(Duration::ZERO, |since| since.elapsed());
+            if stalled >= allowed {
+                break;
+            }
+            tokio::time::sleep(SHORTEST_STALL.saturating_sub(stalled).max(STALL_CHECK_INTERVAL)).await;
+        }
+        self.reclaimed.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// How long a holder may be stalled. `None`: for any time. The time shrinks as the budget fills, so those
+    /// that have been stalled longest go first.
+    fn allowed_stall(&self) -> Option<Duration> {
+        let used = self.used();
+        let half = self.limit / 2;
+        if used <= half {
+            return None;
+        }
+        let part_left = self.spare_limit().saturating_sub(used) as f64 / (self.spare_limit() - half) as f64;
+        Some(SHORTEST_STALL + (LONGEST_STALL - SHORTEST_STALL).mul_f64(part_left))
+    }
+
+    async fn wait_until_below(&self, bytes: usize) {
         let mut waits = false;
         loop {
             let freed = self.freed.notified();
@@ -72,7 +140,7 @@ impl ByteBudget {
             // Register for the wake-up before the check below. Otherwise a wake-up between the two would be
             // lost.
             freed.as_mut().enable();
-            if self.has_room() {
+            if self.used() < bytes {
                 return;
             }
             if !std::mem::replace(&mut waits, true) {
@@ -96,14 +164,23 @@ impl ByteBudget {
     /// Counts `bytes` until the charge is dropped. It also counts them beyond the limit, because they are in
     /// memory already.
     pub fn charge(self: &Arc<ByteBudget>, bytes: usize) -> Charge {
-        self.used.fetch_add(bytes, Ordering::AcqRel);
+        self.add(bytes);
         Charge { budget: Arc::clone(self), bytes }
+    }
+
+    fn add(&self, bytes: usize) {
+        let before = self.used.fetch_add(bytes, Ordering::AcqRel);
+        let half = self.limit / 2;
+        if before <= half && before + bytes > half {
+            self.over_half.notify_waiters();
+        }
     }
 
     fn free(&self, bytes: usize) {
         let before = self.used.fetch_sub(bytes, Ordering::AcqRel);
-        // Callers only wait while the budget is full, so only the step from full to not full must wake them.
-        if before >= self.limit && before - bytes < self.limit {
+        // Callers wait for one of two limits, so only a step below one of them must wake them.
+        let falls_below = |limit| before >= limit && before - bytes < limit;
+        if falls_below(self.limit) || falls_below(self.spare_limit()) {
             self.freed.notify_waiters();
         }
     }
@@ -148,7 +225,7 @@ impl Charge {
 
     /// Counts `bytes` more, even beyond the limit, because they are in memory already.
     pub fn grow(&mut self, bytes: usize) {
-        self.budget.used.fetch_add(bytes, Ordering::AcqRel);
+        self.budget.add(bytes);
         self.bytes += bytes;
     }
 }
@@ -186,5 +263,26 @@ mod tests {
         assert_eq!((budget.used(), third.bytes()), (65, 5));
         drop((second, third));
         assert_eq!(budget.used(), 0);
+    }
+
+    #[test]
+    fn callers_that_wait_for_spare_room_leave_a_quarter() {
+        let budget = ByteBudget::new(100);
+        let mut charge = budget.charge(75);
+        let mut spare_room = Box::pin(budget.spare_room());
+        assert!(spare_room.as_mut().now_or_never().is_none());
+        assert!(budget.has_room());
+        charge.resize(74);
+        assert!(spare_room.now_or_never().is_some());
+    }
+
+    #[test]
+    fn the_allowed_stall_shrinks_as_the_budget_fills() {
+        let budget = ByteBudget::new(400);
+        let allowed = |used| {
+            let _charge = budget.charge(used);
+            budget.allowed_stall().map(|time| time.as_secs())
+        };
+        assert_eq!([200, 250, 300, 900].map(allowed), [None, Some(16), Some(2), Some(2)]);
     }
 }

@@ -8,7 +8,6 @@
 pub mod deadline;
 pub(crate) mod headers;
 pub mod panic;
-pub(crate) mod reset;
 pub(crate) mod span;
 pub mod stall;
 pub mod trace;

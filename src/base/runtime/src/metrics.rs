@@ -9,7 +9,7 @@ use tonic::Code;
 
 use crate::layers::span::Traced;
 use crate::methods::{MethodKind, MethodTable};
-use crate::observe::{Family, Histogram, HistogramSnapshot, Samples, Source};
+use crate::observe::{Family, Histogram, HistogramSnapshot, MetricSource, Samples};
 use crate::server::refusals::Refusals;
 
 static CALLS: Family = Family::counter(
@@ -108,7 +108,7 @@ impl CallMetrics {
     }
 
     /// The metrics source of these counters. `port` distinguishes the servers of one service.
-    pub fn source(&self, port: &'static str) -> Arc<dyn Source> {
+    pub fn source(&self, port: &'static str) -> Arc<dyn MetricSource> {
         Arc::new(CallSource { metrics: self.clone(), port })
     }
 
@@ -140,7 +140,7 @@ struct CallSource {
     port: &'static str,
 }
 
-impl Source for CallSource {
+impl MetricSource for CallSource {
     fn collect(&self, samples: &mut Samples<'_>) {
         // Reads `closed` first. Otherwise a connection that closes in between could make the difference
         // negative.

@@ -22,6 +22,7 @@ mod preface;
 pub(crate) mod refusals;
 mod routes;
 pub(crate) mod unread;
+mod unsent;
 mod web;
 mod windows;
 

@@ -21,7 +21,6 @@ mod metrics;
 mod otlp_exporter;
 mod outage_log;
 mod queue;
-pub mod receiver;
 mod retry;
 pub mod settings;
 mod spans;

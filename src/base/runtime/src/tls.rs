@@ -12,7 +12,7 @@ use thalweg_tls::Tls;
 use tokio::io::AsyncReadExt;
 
 use crate::net::BoxedIo;
-use crate::observe::{Family, Samples, Source};
+use crate::observe::{Family, MetricSource, Samples};
 use crate::server::linger;
 use crate::server::unread::Unread;
 
@@ -202,13 +202,13 @@ impl PortTls {
     }
 }
 
-impl Source for ServerTls {
+impl MetricSource for ServerTls {
     fn collect(&self, samples: &mut Samples<'_>) {
         samples.count(&PLAINTEXT, &[], self.plaintext.load(Ordering::Relaxed));
     }
 }
 
-impl Source for CertificateSource {
+impl MetricSource for CertificateSource {
     fn collect(&self, samples: &mut Samples<'_>) {
         // Also without new connections, the metrics describe the present files.
         self.0.check_files();

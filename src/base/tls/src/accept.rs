@@ -80,7 +80,7 @@ impl Tls {
         let Some(server) = &loaded.server else { return Ok(()) };
         let is_address = host.parse::<IpAddr>().is_ok();
         let shown = if is_for_clients {
-            server.for_clients.choose(Some(host).filter(|_| !is_address))
+            server.for_clients.choose((!is_address).then_some(host))
         } else {
             &server.own
         };

@@ -1,4 +1,4 @@
-//! Reads certificates and keys from files as other programs write them: PEM in any usual encoding and order, or DER.
+//! Reads certificates and keys from files as other programs write them: PEM in UTF-8 or UTF-16 and in any order, or DER.
 
 use std::io::Read;
 use std::path::Path;
@@ -8,8 +8,8 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::sign::CertifiedKey;
 
-use crate::TlsError;
 use crate::certificate::{Certificate, SUPPORTED_KEYS};
+use crate::{TlsError, decode_text};
 
 /// The largest file, in bytes. The list of all public CAs has about 200 KiB.
 const MAX_FILE_BYTES: u64 = 8 << 20;
@@ -17,19 +17,6 @@ const MAX_FILE_BYTES: u64 = 8 << 20;
 const MAX_CHAIN: usize = 1_000;
 /// How a section of a PEM file begins.
 const BEGIN: &str = "-----BEGIN ";
-
-/// The text of a file in UTF-8 or UTF-16, without byte-order marks. Windows PowerShell writes UTF-16.
-pub fn decode_text(bytes: &[u8]) -> String {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&bytes.as_chunks().0.iter().map(|pair| unit(*pair)).collect::<Vec<_>>())
-    };
-    let text = match bytes {
-        [0xFF, 0xFE, ..] | [1..=127, 0, 1..=127, 0, ..] => utf16(u16::from_le_bytes),
-        [0xFE, 0xFF, ..] | [0, 1..=127, 0, 1..=127, ..] => utf16(u16::from_be_bytes),
-        _ => String::from_utf8_lossy(bytes).into_owned(),
-    };
-    text.replace('\u{feff}', "")
-}
 
 /// The bytes of a file, up to one more than the limit.
 pub(crate) fn read_bytes(path: &Path) -> std::io::Result<Vec<u8>> {
@@ -72,11 +59,16 @@ fn read(path: Input<'_>) -> Result<Content, TlsError> {
     if bytes.len() as u64 > MAX_FILE_BYTES {
         return Err(TlsError(format!("{} is larger than {} MiB", path.display(), MAX_FILE_BYTES >> 20)));
     }
-    // Files that were joined may lack a line end between them.
-    let text = decode_text(&bytes).replace(BEGIN, &format!("\n{BEGIN}"));
-    if !text.contains(BEGIN) && matches!(bytes[..], [0x30, ..]) {
-        return Ok(Content::Der(bytes));
+    // The comments between the sections may have any encoding, so invalid bytes are no error here.
+    let (text, ..) = encoding_rs::UTF_8.decode(&bytes);
+    if !text.contains(BEGIN) {
+        if matches!(bytes[..], [0x30, ..]) {
+            return Ok(Content::Der(bytes));
+        }
+        decode_text(&bytes).map_err(|error| TlsError(format!("cannot read {}: {error}", path.display())))?;
     }
+    // Files that were joined may lack a line end between them, or have a byte-order mark there.
+    let text = text.replace('\u{feff}', "").replace(BEGIN, &format!("\n{BEGIN}"));
     Ok(Content::Pem(text.split(['\r', '\n']).map(str::trim).collect::<Vec<_>>().join("\n")))
 }
 
@@ -112,6 +104,11 @@ pub(crate) fn read_certificates(path: Input<'_>) -> Result<Vec<CertificateDer<'s
         }
         _ => wrong("contains no certificate in PEM format"),
     }
+}
+
+/// The private key in a file.
+pub fn private_key(file: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
+    read_key(Input::File(file))
 }
 
 fn read_key(path: Input<'_>) -> Result<PrivateKeyDer<'static>, TlsError> {

@@ -12,7 +12,7 @@ use tokio_rustls::rustls::sign::SingleCertAndKey;
 use crate::TlsError;
 use crate::connect::{explain, host_of};
 use crate::files::{Input, read_identity};
-use crate::load::{internal, provider, read_cas};
+use crate::load::{crypto_provider, internal, read_cas};
 use crate::read_ahead::ReadAhead;
 use crate::trust::Trust;
 
@@ -29,7 +29,7 @@ impl ForeignTls {
     /// Takes the contents of the files. Without a `ca`, the CAs of this machine are trusted. Without a
     /// `certificate` and a `key`, none is shown.
     pub fn new(ca: &[u8], certificate: &[u8], key: &[u8]) -> Result<ForeignTls, TlsError> {
-        let provider = Arc::new(provider());
+        let provider = Arc::new(crypto_provider());
         let trusted = if ca.is_empty() { "a CA that this machine trusts" } else { "a CA in the CA file" };
         let cas = read_cas((!ca.is_empty()).then_some(Input::Memory { name: "the CA file", bytes: ca }))?;
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))

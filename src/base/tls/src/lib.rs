@@ -17,17 +17,19 @@ mod read_ahead;
 mod reload;
 #[cfg(test)]
 mod tests;
+mod text;
 mod trust;
 
 pub use accept::Accepted;
 pub use error::TlsError;
 pub use expiry::Expiry;
-pub use files::decode_text;
+pub use files::private_key;
 pub use foreign::ForeignTls;
-pub use load::{ServerOptions, trusted_cas};
-pub use name::{OWN_CA_NAME, principal};
+pub use load::{ServerOptions, crypto_provider, parse_cas, trusted_cas};
+pub use name::{LOOPBACK_NAMES, OWN_CA_NAME, principal};
 pub use read_ahead::ReadAhead;
 pub use reload::Tls;
+pub use text::{TextError, decode_text};
 
 pub use tokio_rustls;
 

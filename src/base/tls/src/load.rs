@@ -26,7 +26,7 @@ const ALPN_HTTP1: &[u8] = b"http/1.1";
 #[derive(Debug, Clone, Default)]
 pub struct ServerOptions {
     /// The names that make a certificate a server's: host names, `*.DOMAIN`, IP addresses, SPIFFE ids, or `*` for all.
-    /// If empty, a server's certificate must share a name with the own one.
+    /// If empty, `thalweg cert` must have created the certificates of all servers, or they must have the same SPIFFE id.
     pub server_names: Vec<String>,
     /// Further CAs that sign the certificates of clients, but never those of servers.
     pub client_ca_file: Option<PathBuf>,
@@ -149,7 +149,7 @@ impl Files {
 
     /// Reads and checks the files.
     pub(crate) fn load(&self) -> Result<Loaded, TlsError> {
-        let provider = Arc::new(provider());
+        let provider = Arc::new(crypto_provider());
         let cas = trusted_cas(self.ca.as_deref())?;
         let trust = Trust::new(cas.clone(), self.trusted());
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
@@ -245,7 +245,7 @@ fn server(
         internal: port(for_servers, &servers)?,
         public: port(for_clients.clone(), &clients)?,
         names: match options.server_names.is_empty() {
-            true => ServerNames::Shared(Names::of(&own.cert[0])),
+            true => ServerNames::Unlisted(Names::of(&own.cert[0])),
             false => ServerNames::Listed(options.server_names.clone()),
         },
         own,
@@ -290,6 +290,11 @@ pub fn trusted_cas(file: Option<&Path>) -> Result<Vec<CertificateDer<'static>>, 
     read_cas(file.map(Input::File))
 }
 
+/// The certificates of the CAs in the content of a file, which errors call `name`. There is at least one.
+pub fn parse_cas(name: &str, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    read_cas(Some(Input::Memory { name, bytes }))
+}
+
 pub(crate) fn read_cas(file: Option<Input<'_>>) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let is_readable = |ca: &CertificateDer<'_>| webpki::anchor_from_trusted_cert(ca).is_ok();
     let Some(file) = file else {
@@ -307,7 +312,11 @@ pub(crate) fn read_cas(file: Option<Input<'_>>) -> Result<Vec<CertificateDer<'st
 ///
 /// AES with keys of 128 bits comes first: it is secure, and a third faster than with 256 bits, which rustls
 /// prefers.
-pub(crate) fn provider() -> CryptoProvider {
+pub fn crypto_provider() -> CryptoProvider {
+    #[expect(
+        deprecated,
+        reason = "ring has no post-quantum key exchange, which docs/reference/systems.md states"
+    )]
     let mut provider = ring::default_provider();
     provider.cipher_suites.sort_by_key(|suite| {
         !matches!(

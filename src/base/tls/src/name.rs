@@ -1,6 +1,5 @@
 //! The names in a certificate: which one is a client's principal, and which ones make it a server's.
 
-use std::net::IpAddr;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use webpki::EndEntityCert;
 
@@ -11,6 +10,9 @@ const SPIFFE: &str = "spiffe://";
 
 /// The name of every CA that `thalweg cert` creates. Such a CA signs only for Thalweg.
 pub const OWN_CA_NAME: &str = "Thalweg CA";
+/// The names that `thalweg cert` adds to every server's certificate, for health checks on the same machine and for
+/// `thalweg dev`.
+pub const LOOPBACK_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// The names of a certificate. Host names are in small letters.
 #[derive(Debug, Default)]
@@ -37,10 +39,6 @@ pub(crate) fn is_for_host(certificate: &CertificateDer<'_>, host: &str) -> bool 
 
 fn is_spiffe_id(name: &str) -> bool {
     name.get(..SPIFFE.len()).is_some_and(|scheme| scheme.eq_ignore_ascii_case(SPIFFE))
-}
-
-fn is_loopback(name: &str) -> bool {
-    name == "localhost" || name.parse().is_ok_and(|address: IpAddr| address.is_loopback())
 }
 
 impl Names {
@@ -89,21 +87,20 @@ impl Names {
         !self.addresses.is_empty()
     }
 
-    /// The names by which servers recognise each other unless a setting lists them. A workload of a trust domain
-    /// can choose host names more easily than its SPIFFE id, so the id alone counts if there is one.
-    fn identifying(&self) -> Vec<&String> {
-        match self.spiffe_ids.is_empty() {
-            true => self.hosts_and_addresses().collect(),
-            false => self.spiffe_ids.iter().collect(),
-        }
+    /// Whether the certificate has the issuer and the names that `thalweg cert create-node` writes. The issuer's name
+    /// alone is not enough, because people also give it to a CA that signs for clients.
+    fn is_from_create_node(&self) -> bool {
+        let has = |name: &&str| self.hosts_and_addresses().any(|own| own == name);
+        self.is_from_own_ca && LOOPBACK_NAMES.iter().all(has)
     }
 }
 
 /// Decides by its names whether a certificate is a server's.
 #[derive(Debug)]
 pub(crate) enum ServerNames {
-    /// It shares a name with the own certificate.
-    Shared(Names),
+    /// It has the SPIFFE id of the own certificate, whose names these are. If that has no id, `thalweg cert` has
+    /// created it. A common host name proves nothing: applications have wildcards and the names of load balancers too.
+    Unlisted(Names),
     /// One of its names is listed. `*.example.com` stands for one label, and `*` for every certificate.
     Listed(Vec<String>),
 }
@@ -112,15 +109,14 @@ impl ServerNames {
     /// The error follows the words "the certificate".
     pub(crate) fn check(&self, names: &Names) -> Result<(), &'static str> {
         match self {
-            ServerNames::Shared(own) => {
-                let mut own = own.identifying();
-                // A CA that also signs for other systems gives loopback names to anybody.
-                if !names.is_from_own_ca && !own.iter().all(|name| is_loopback(name)) {
-                    own.retain(|name| !is_loopback(name));
-                }
-                let is_shared = names.identifying().iter().any(|name| own.contains(name));
-                is_shared.then_some(()).ok_or(
-                    "shares no name with this server's: list the names of all servers in --tls-server-names",
+            ServerNames::Unlisted(own) if own.spiffe_ids.is_empty() => names.is_from_create_node().then_some(()).ok_or(
+                "was not created by `thalweg cert create-node`, so all servers need --tls-server-names: list names that \
+                 only your servers can get, or set '*' if the CA signs for nobody else",
+            ),
+            ServerNames::Unlisted(own) => {
+                let has_own_id = names.spiffe_ids.iter().any(|id| own.spiffe_ids.contains(id));
+                has_own_id.then_some(()).ok_or(
+                    "lacks this server's SPIFFE id: list the ids of all servers in --tls-server-names",
                 )
             }
             ServerNames::Listed(listed) => {
@@ -171,19 +167,21 @@ mod tests {
     }
 
     #[test]
-    fn a_server_shares_a_name_or_has_a_listed_one() {
+    fn a_server_is_from_thalweg_cert_or_has_the_own_id_or_a_listed_name() {
         let names = |hosts: &[&str], uris: &[&str]| Names::of(&certificate("broker", hosts, uris));
         let is_server =
             |rule: &ServerNames, hosts: &[&str], uris: &[&str]| rule.check(&names(hosts, uris)).is_ok();
         let (ours, theirs) = ("spiffe://example.com/thalweg", "spiffe://example.com/shop");
 
-        let shared = ServerNames::Shared(names(&["broker-1", "10.0.0.1", "localhost"], &[]));
-        assert!(is_server(&shared, &["10.0.0.1"], &[]) && !is_server(&shared, &["shop", "localhost"], &[]));
-        assert!(shared.check(&Names::of(&certificate(OWN_CA_NAME, &["broker-2", "localhost"], &[]))).is_ok());
-        assert!(is_server(&ServerNames::Shared(names(&["localhost"], &[])), &["localhost"], &[]));
-        assert!(!is_server(&shared, &["shop"], &[]) && !is_server(&shared, &["localhost"], &[theirs]));
-        let shared = ServerNames::Shared(names(&["localhost"], &[ours]));
-        assert!(is_server(&shared, &["broker-2"], &[ours]) && !is_server(&shared, &["localhost"], &[theirs]));
+        let of_own_ca = |hosts: &[&str]| Names::of(&certificate(OWN_CA_NAME, hosts, &[]));
+        let unlisted = ServerNames::Unlisted(of_own_ca(&["broker-1", "localhost", "127.0.0.1", "::1"]));
+        assert!(unlisted.check(&of_own_ca(&["broker-2", "localhost", "127.0.0.1", "::1"])).is_ok());
+        assert!(unlisted.check(&of_own_ca(&["broker-1", "localhost"])).is_err());
+        assert!(!is_server(&unlisted, &["broker-1", "localhost", "127.0.0.1", "::1"], &[]));
+        let with_id = ServerNames::Unlisted(names(&["localhost"], &[ours]));
+        assert!(
+            is_server(&with_id, &["broker-2"], &[ours]) && !is_server(&with_id, &["localhost"], &[theirs])
+        );
 
         let listed = ServerNames::Listed(vec!["*.Thalweg.internal".to_owned(), ours.to_owned()]);
         assert!(is_server(&listed, &["b.thalweg.internal"], &[]) && is_server(&listed, &[], &[ours]));

@@ -16,6 +16,11 @@ const RSA: &str = "-algorithm RSA -pkeyopt rsa_keygen_bits:2048";
 /// A folder with the CA `root`, its intermediate CA `issuing`, and the server certificate `node` of that one.
 struct Pki(TempDir);
 
+/// The options of a server whose certificate has the name `broker`.
+fn listed() -> ServerOptions {
+    ServerOptions { server_names: vec!["broker".to_owned()], ..ServerOptions::default() }
+}
+
 impl Pki {
     fn new() -> Pki {
         let pki = Pki(tempfile::tempdir().unwrap());
@@ -107,8 +112,11 @@ async fn the_clients_of_usual_issuers_have_a_principal_and_are_no_servers() {
     let pki = Pki::new();
     pki.issue("clients", "root", P256, CA);
     pki.issue("limited", "root", P256, &format!("{CA}\nnameConstraints=permitted;DNS:shop"));
-    let server =
-        pki.node(ServerOptions { client_ca_file: Some(pki.path("clients.crt")), ..Default::default() });
+    let server = pki.node(ServerOptions {
+        server_names: vec!["other".to_owned()],
+        client_ca_file: Some(pki.path("clients.crt")),
+        public_identity: None,
+    });
     let spire = format!(
         "{BOTH}\nbasicConstraints=critical,CA:FALSE\nsubjectAltName=URI:spiffe://example.com/shop,DNS:broker"
     );
@@ -128,7 +136,7 @@ async fn the_clients_of_usual_issuers_have_a_principal_and_are_no_servers() {
         ),
         ("Person", "root", "-algorithm ED25519", "extendedKeyUsage=clientAuth", "cert:person"),
         // The CA of clients cannot make a server, whatever it writes.
-        ("fake", "clients", P256, &format!("{BOTH}\nsubjectAltName=DNS:broker"), "cert:broker"),
+        ("fake", "clients", P256, &format!("{BOTH}\nsubjectAltName=DNS:other"), "cert:other"),
         ("web", "root", P256, "extendedKeyUsage=serverAuth", "lacks the extended key usage clientAuth"),
         ("admin", "limited", P256, "extendedKeyUsage=clientAuth", "its CA has name constraints"),
         ("own", "node", P256, BOTH, "lacks CA:TRUE"),
@@ -148,17 +156,32 @@ async fn the_clients_of_usual_issuers_have_a_principal_and_are_no_servers() {
 }
 
 #[tokio::test]
+async fn an_application_is_no_server_because_it_has_a_name_of_a_server() {
+    let pki = Pki(tempfile::tempdir().unwrap());
+    pki.issue("root", "root", P256, CA);
+    let common = "DNS:*.example.com,DNS:balancer,IP:10.0.0.1";
+    pki.issue("node", "root", P256, &format!("{BOTH}\nsubjectAltName=DNS:broker,{common}"));
+    pki.issue("shop", "root", P256, &format!("{BOTH}\nsubjectAltName=DNS:shop,{common}"));
+    let unlisted = pki.server(["root.crt", "node.pem", "node.key"], ServerOptions::default());
+    assert!(unlisted.unwrap_err().to_string().contains("all servers need --tls-server-names"));
+
+    let server = pki.node(listed());
+    assert!(connect(&pki.client("node"), &server, "broker", false).await.unwrap().is_server);
+    assert!(!connect(&pki.client("shop"), &server, "broker", false).await.unwrap().is_server);
+}
+
+#[tokio::test]
 #[ignore = "slow"]
 async fn the_clients_port_shows_the_certificate_of_a_public_ca() {
     let pki = Pki::new();
     pki.issue("public-root", "public-root", RSA, CA);
     pki.issue("r11", "public-root", RSA, &format!("{CA}\nextendedKeyUsage=serverAuth"));
     pki.issue("web", "r11", P256, "extendedKeyUsage=serverAuth\nsubjectAltName=DNS:*.example.com");
-    let alone = pki.server(["public-root.crt", "web.pem", "web.key"], ServerOptions::default());
+    let alone = pki.server(["public-root.crt", "web.pem", "web.key"], listed());
     assert!(alone.unwrap_err().to_string().contains("--tls-public-cert-file"));
     let server = pki.node(ServerOptions {
         public_identity: Some((pki.path("web.pem"), pki.path("web.key"))),
-        ..Default::default()
+        ..listed()
     });
     let outside = Tls::new(pki.path("public-root.crt")).unwrap();
     assert!(connect(&outside, &server, "b.example.com", true).await.is_ok());
@@ -186,13 +209,15 @@ async fn files_may_have_any_usual_encoding_and_order() {
     pki.openssl("x509 -in node.crt -text -out text.crt");
     let [root, issuing, node, key] =
         ["root.crt", "issuing.crt", "text.crt", "sec1.key"].map(|name| pki.read(name));
-    let encodings: [fn(&str) -> Vec<u8>; 6] = [
+    let encodings: [fn(&str) -> Vec<u8>; 8] = [
         |text| format!("\u{feff}{text}").into(),
         |text| text.replace('\n', "\r\n").into(),
         |text| text.replace('\n', "\r").into(),
         |text| text.replace('\n', " \n  ").into(),
         |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        |text| text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        |text| [b"friendlyName: gr\xfcn\n", text.as_bytes()].concat(),
+        |text| text.replace("-----BEGIN", "\u{feff}-----BEGIN").into(),
     ];
     let client = Tls::new(pki.path("root.crt")).unwrap();
     for encode in encodings {
@@ -200,7 +225,7 @@ async fn files_may_have_any_usual_encoding_and_order() {
             pki.write("chain", encode(&chain.map(|part| part.trim_end()).concat()));
             pki.write("ca", encode(&root));
             pki.write("key", encode(&key));
-            let server = pki.server(["ca", "chain", "key"], ServerOptions::default()).unwrap();
+            let server = pki.server(["ca", "chain", "key"], listed()).unwrap();
             assert!(connect(&client, &server, "broker", true).await.is_ok());
         }
     }
@@ -209,7 +234,7 @@ async fn files_may_have_any_usual_encoding_and_order() {
     {
         pki.openssl(&format!("{convert} -outform DER"));
     }
-    pki.server(["ca", "chain", "key"], ServerOptions::default()).unwrap();
+    pki.server(["ca", "chain", "key"], listed()).unwrap();
 }
 
 #[test]
@@ -228,7 +253,9 @@ fn what_cannot_be_used_is_refused_with_its_cause() {
     pki.issue("sha1", "root", P256, &server);
     pki.openssl("x509 -req -in sha1.csr -CA root.crt -CAkey root.key -sha1 -extfile ext -out sha1.crt");
     pki.write("cut.crt", &pki.read("node.crt")[..300]);
+    pki.write("utf16.crt", Vec::from_iter(pki.read("node.pem").encode_utf16().flat_map(u16::to_le_bytes)));
     for (files, cause) in [
+        (["root.crt", "utf16.crt", "node.key"], "UTF-16 with a byte-order mark"),
         (["root.crt", "node.pem", "encrypted.key"], "passphrase"),
         (["root.crt", "node.pem", "old.key"], "passphrase"),
         (["root.crt", "node.p12", "node.p12"], "PKCS#12"),
@@ -242,7 +269,7 @@ fn what_cannot_be_used_is_refused_with_its_cause() {
         (["self.crt", "self.crt", "self.key"], "CA:TRUE"),
         (["root.crt", "sha1.crt", "sha1.key"], "SHA-1"),
     ] {
-        let error = pki.server(files, ServerOptions::default()).unwrap_err().to_string();
+        let error = pki.server(files, listed()).unwrap_err().to_string();
         assert!(error.contains(cause), "{files:?}: {error}");
     }
 }

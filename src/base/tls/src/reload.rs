@@ -67,7 +67,8 @@ impl Tls {
         Tls::load(Files { ca: ca_file, identity, server: None })
     }
 
-    /// For servers, which also connect to each other. Their certificate must be signed by a CA in `ca_file`.
+    /// For servers, which also connect to each other. Their certificate must be signed by a CA in `ca_file`. Unless
+    /// it is from `thalweg cert` or has a SPIFFE id, use [`of_server_with`](Self::of_server_with) and list the servers' names.
     pub fn of_server(
         ca_file: impl Into<PathBuf>,
         cert_file: impl Into<PathBuf>,

@@ -10,12 +10,11 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{CipherSuite, ClientConfig, RootCertStore};
 
-use crate::Tls;
+use crate::{LOOPBACK_NAMES, OWN_CA_NAME, Tls};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -29,7 +28,7 @@ impl Ca {
     fn new() -> Ca {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.distinguished_name.push(DnType::CommonName, "CA");
+        params.distinguished_name.push(DnType::CommonName, OWN_CA_NAME);
         let key = KeyPair::generate().unwrap();
         let pem = params.self_signed(&key).unwrap().pem();
         Ca { pem, issuer: Issuer::new(params, key) }
@@ -42,7 +41,8 @@ impl Ca {
     }
 
     fn sign_for(&self, not_after: SystemTime, usages: Vec<ExtendedKeyUsagePurpose>) -> (String, String) {
-        let mut params = CertificateParams::new(["broker-1".to_owned()]).unwrap();
+        let names = ["broker-1"].into_iter().chain(LOOPBACK_NAMES).map(str::to_owned);
+        let mut params = CertificateParams::new(Vec::from_iter(names)).unwrap();
         params.not_before = (SystemTime::now() - 30 * DAY).into();
         params.not_after = not_after.into();
         params.extended_key_usages = usages;
@@ -180,7 +180,9 @@ async fn connections_use_the_fastest_cipher() {
     // Another client, which prefers longer keys.
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(folder.path("ca")).unwrap()).unwrap();
-    let client = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let mut provider = crate::crypto_provider();
+    provider.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_256_GCM_SHA384);
+    let client = ClientConfig::builder_with_provider(Arc::new(provider));
     let client = client.with_safe_default_protocol_versions().unwrap();
     let client = client.with_root_certificates(roots).with_no_client_auth();
     let name = ServerName::try_from("broker-1").unwrap();

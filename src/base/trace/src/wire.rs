@@ -1,8 +1,8 @@
 //! W3C Trace Context as text: in record headers, in gRPC metadata and beside batches.
 
-use crate::proto;
 use opentelemetry::Context;
 use opentelemetry::trace::{SpanContext, SpanId, TraceContextExt, TraceFlags, TraceId, TraceState};
+use thalweg_proto::v1 as proto;
 use tonic::codegen::http::{HeaderMap, HeaderValue};
 
 /// The header with the trace id, span id and flags.
@@ -83,7 +83,7 @@ pub fn to_wire(context: &SpanContext) -> proto::TraceContext {
 }
 
 /// The current context to send to a broker. `None` if it is not sampled.
-pub(crate) fn current() -> Option<proto::TraceContext> {
+pub fn current() -> Option<proto::TraceContext> {
     Context::map_current(|context| {
         let span = context.span();
         span.span_context().is_sampled().then(|| to_wire(span.span_context()))
@@ -91,7 +91,7 @@ pub(crate) fn current() -> Option<proto::TraceContext> {
 }
 
 /// The largest size of a context in a request, in bytes.
-pub(crate) fn wire_size(context: &proto::TraceContext) -> usize {
+pub fn wire_size(context: &proto::TraceContext) -> usize {
     /// Three tags and three lengths. A length has at most two bytes.
     const AROUND: usize = 3 + 3 * 2;
     AROUND + context.traceparent.len() + context.tracestate.len()

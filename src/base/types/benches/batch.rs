@@ -1,16 +1,16 @@
 //! Benchmarks of building, checking and reading batches, for small and medium records and every codec.
 //!
-//! `cargo bench -p thalweg-core --bench batch -- --quick`. The throughput is in records.
+//! `cargo bench -p thalweg-types --bench batch -- --quick`. The throughput is in records.
 #![allow(missing_docs, reason = "criterion's macros make public functions without docs")]
 
 use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use std::hint::black_box;
-use thalweg_core::Timestamp;
-use thalweg_core::batch::{
+use thalweg_types::Timestamp;
+use thalweg_types::batch::{
     BatchBuilder, BatchHeader, BatchIter, HEADER_LEN, Limits, ProducerStamp, ValidBatch,
 };
-use thalweg_core::compression::Compression;
+use thalweg_types::compression::Compression;
 
 /// The uncompressed size of a batch in bytes, as a busy producer fills it.
 const BATCH_BYTES: usize = 64 * 1024;
@@ -68,7 +68,7 @@ fn build(c: &mut Criterion) {
             b.iter(|| {
                 let mut out = Vec::with_capacity(BATCH_BYTES);
                 black_box(&values).iter().for_each(|value| out.extend_from_slice(value));
-                (thalweg_core::batch::crc_of(&[0; HEADER_LEN], &out), out)
+                (thalweg_types::batch::crc_of(&[0; HEADER_LEN], &out), out)
             });
         });
     }
@@ -91,7 +91,7 @@ fn check(c: &mut Criterion) {
         let bytes = batch(Compression::None, &values);
         group.throughput(Throughput::Elements(values.len() as u64));
         group.bench_function(BenchmarkId::new("crc_alone", size), |b| {
-            b.iter(|| thalweg_core::batch::check_crc(black_box(&bytes)).expect("it is valid"));
+            b.iter(|| thalweg_types::batch::check_crc(black_box(&bytes)).expect("it is valid"));
         });
     }
     group.finish();
@@ -126,8 +126,8 @@ fn header(c: &mut Criterion) {
     c.bench_function("header/parse_patch_encode", |b| {
         b.iter(|| {
             let mut header = BatchHeader::parse(black_box(&bytes)).expect("it is valid");
-            header.base_offset = thalweg_core::Offset(black_box(77));
-            header.leader_epoch = thalweg_core::LeaderEpoch(3);
+            header.base_offset = thalweg_types::Offset(black_box(77));
+            header.leader_epoch = thalweg_types::LeaderEpoch(3);
             header.encode()
         });
     });

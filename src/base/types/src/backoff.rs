@@ -10,7 +10,7 @@ const JITTER: f64 = 0.2;
 ///
 /// ```
 /// use std::time::Duration;
-/// use thalweg_core::backoff::Backoff;
+/// use thalweg_types::backoff::Backoff;
 ///
 /// let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 /// // Pass a random number from 0 to 1, or a fixed one in tests.

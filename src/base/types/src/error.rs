@@ -1,5 +1,5 @@
 //! The error codes that callers can receive. Clients get them by name, so the meaning of a code never
-//! changes. A new code needs an architecture decision record (`docs/internals/adr/`).
+//! changes. A new code needs its reason in `docs/internals/design/`.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -193,6 +193,8 @@ codes! {
     DelayLimitReached = 72, "DELAY_LIMIT_REACHED", No;
     /// The change would break a guarantee, which the message names. The request needs `force`.
     ForceRequired = 73, "FORCE_REQUIRED", No;
+    /// A delayed record cannot be cancelled or rescheduled, because it does not wait, or its delivery has begun.
+    RecordNotPending = 74, "RECORD_NOT_PENDING", No;
 }
 
 impl ErrorCode {
@@ -210,6 +212,30 @@ impl ErrorCode {
 impl fmt::Display for ErrorCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
+    }
+}
+
+/// The reason why a command was refused.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Refusal {
+    /// The error code for the caller. The code defines whether to retry.
+    pub code: ErrorCode,
+    /// The field of the request that caused the refusal, if there is one.
+    pub field: Option<String>,
+    /// A sentence that tells the caller what to do.
+    pub message: String,
+}
+
+impl Refusal {
+    /// A refusal that is not caused by a single field.
+    pub fn new(code: ErrorCode, message: impl Into<String>) -> Refusal {
+        Refusal { code, field: None, message: message.into() }
+    }
+
+    /// A refusal that is caused by one field.
+    pub fn field(code: ErrorCode, field: impl Into<String>, message: impl Into<String>) -> Refusal {
+        Refusal { code, field: Some(field.into()), message: message.into() }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Ids and positions as separate types, so that an offset is never used as an epoch by mistake.
 
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
@@ -193,7 +194,7 @@ impl LeaderEpoch {
 
 impl fmt::Display for TopicId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        HEXLOWER.encode_write(&self.0, f)
     }
 }
 
@@ -207,14 +208,8 @@ impl FromStr for TopicId {
     type Err = TopicNameError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let mut id = [0u8; 16];
-        if text.len() != 32 || !text.is_ascii() {
-            return Err(TopicNameError::NotAnId);
-        }
-        for (i, byte) in id.iter_mut().enumerate() {
-            *byte = u8::from_str_radix(&text[2 * i..2 * i + 2], 16).map_err(|_| TopicNameError::NotAnId)?;
-        }
-        Ok(TopicId(id))
+        let bytes = HEXLOWER_PERMISSIVE.decode(text.as_bytes()).map_err(|_| TopicNameError::NotAnId)?;
+        bytes.try_into().map(TopicId).map_err(|_| TopicNameError::NotAnId)
     }
 }
 
@@ -340,6 +335,16 @@ impl FromStr for TopicPartition {
         let partition = partition.parse().map_err(|_| TopicNameError::IllegalCharacter)?;
         Ok(TopicPartition::new(TopicName::new(topic)?, PartitionId(partition)))
     }
+}
+
+/// A partition of a topic that is identified by its id. A topic that was created again under the same name
+/// has another id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct TopicIdPartition {
+    /// The topic.
+    pub topic: TopicId,
+    /// The partition.
+    pub partition: PartitionId,
 }
 
 #[cfg(test)]

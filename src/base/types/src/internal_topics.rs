@@ -1,12 +1,21 @@
 //! The topics that the cluster creates for itself. Each holds the data of all users, so access control treats
-//! them differently from other topics (ADR 54). An entry here also reserves the topic's name.
+//! them differently from other topics (design/security.md). An entry here also reserves the topic's name.
 
-use super::MetadataImage;
-use super::shards::{DELAYED_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::access::Operation::{Describe, Read};
 use crate::access::ResourceType::{Group, Subject, Topic, TransactionalId};
 use crate::access::{Operation, ResourceType};
-use crate::group::OFFSETS_TOPIC;
+
+/// The internal topic with the groups and their offsets. Its partitions are the shards.
+pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+
+/// The internal topic with the transactional ids and their transactions. Its partitions are shards.
+pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+
+/// The internal topic with the schema registry. It has one partition.
+pub const SCHEMAS_TOPIC: &str = "__schemas";
+
+/// The internal topic with the delayed records. The leaders of its partitions serve it, and no coordinator.
+pub const DELAYED_TOPIC: &str = "__delayed";
 
 /// The declaration of an internal topic.
 #[derive(Debug)]
@@ -50,11 +59,7 @@ pub const INTERNAL_TOPICS: [InternalTopic; 4] = [
     InternalTopic { name: DELAYED_TOPIC, readers: OpenTo::SuperUsers, reveals: &[(Read, Topic)] },
 ];
 
-impl MetadataImage {
-    /// The internal topic that has this name, or will have it. `None` also if a user's topic has the name, which
-    /// it can have from a version that did not reserve it yet.
-    pub fn internal_topic(&self, name: &str) -> Option<&'static InternalTopic> {
-        let declared = INTERNAL_TOPICS.iter().find(|topic| topic.name == name)?;
-        self.topic(name).is_none_or(|topic| topic.internal).then_some(declared)
-    }
+/// Whether the name is reserved for an internal topic. Users cannot create such a topic.
+pub fn is_reserved(topic: &str) -> bool {
+    INTERNAL_TOPICS.iter().any(|internal| internal.name == topic)
 }

@@ -1,7 +1,7 @@
 //! The limits of the cluster's metadata. Every service holds all metadata in memory, so every part has a
 //! limit.
 
-use super::features::LARGE_CLUSTERS_LEVEL;
+use super::feature_level::LARGE_CLUSTERS_LEVEL;
 
 /// The most ports for Kafka's protocol that a broker registers.
 pub const MAX_KAFKA_ENDPOINTS: usize = 8;
@@ -45,6 +45,8 @@ pub const MAX_PARTITION_CHANGES: usize = 10_000;
 /// The maximum number of moves in one plan. A command with this many moves fits the size limit even with the
 /// longest topic names.
 pub const MAX_PLANNED_MOVES: usize = 2_000;
+/// The part of a disk that moves leave to the replicas that are already there: 1 / `UNMOVED_DISK_PART`.
+pub const UNMOVED_DISK_PART: u64 = 32;
 /// The number of controller leaderships that are remembered, to detect metadata that has gone back in time.
 pub const MAX_LEADERSHIPS: usize = 1_000;
 /// The maximum number of controllers in a cluster, including learners.
@@ -55,7 +57,7 @@ pub const MAX_COORDINATORS: usize = 1_000;
 
 /// The maximum number of topics and of partitions at a feature level. All voters of a cluster must refuse the
 /// same commands, and older ones have lower limits.
-pub(super) const fn sizes_at(feature_level: u16) -> (usize, usize) {
+pub const fn sizes_at(feature_level: u16) -> (usize, usize) {
     if feature_level >= LARGE_CLUSTERS_LEVEL { (MAX_TOPICS, MAX_PARTITIONS) } else { (20_000, 100_000) }
 }
 

@@ -20,6 +20,8 @@ pub struct StoredFetch {
     pub rack: Option<String>,
     /// Whether to stop before the first open transaction, and to list the aborted ones.
     pub committed_only: bool,
+    /// Whether the reader also gets the batches that are for one queue. A mirror needs them.
+    pub with_redriven_jobs: bool,
     /// The read waits until it has this many bytes.
     pub min_bytes: usize,
     /// The most bytes of all partitions. The first batch may be larger.

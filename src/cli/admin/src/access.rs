@@ -11,9 +11,9 @@ use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
 use thalweg_cli_common::permissions;
 use thalweg_cli_common::time::now;
 use thalweg_client::{Admin, ClientError, proto};
-use thalweg_core::Timestamp;
-use thalweg_core::access::{AccessRule, Operation, PatternType, Resource};
 use thalweg_proto::access::{operation_to_proto, resource_type_to_proto};
+use thalweg_types::Timestamp;
+use thalweg_types::access::{AccessRule, Operation, PatternType, Resource};
 
 pub fn failed(error: ClientError) -> CliError {
     refused(error, None)
@@ -173,12 +173,9 @@ pub async fn acl(global: &Global, args: AclArgs) -> Result<(), CliError> {
                 ..Default::default()
             };
             let answer = admin.check_access(request).await.map_err(failed)?;
-            let why = match &answer.rule {
-                _ if answer.is_super_user => format!("{principal} may do everything"),
-                _ if !answer.reason.is_empty() => answer.reason.clone(),
-                // An older broker gives no reason.
-                Some(rule) => describe(rule),
-                None => "no rule allows it".to_owned(),
+            let why = match answer.is_super_user {
+                true => format!("{principal} may do everything"),
+                false => answer.reason.clone(),
             };
             match global.output {
                 OutputFormat::Text => {
@@ -232,7 +229,7 @@ pub async fn role(global: &Global, args: RoleArgs) -> Result<(), CliError> {
     let admin = connect(global).await?.admin();
     let members = |args: &RoleMembers| -> Vec<proto::RoleMember> {
         let role = args.role.strip_prefix("role:").unwrap_or(&args.role);
-        let member = |principal: &thalweg_core::access::Principal| proto::RoleMember {
+        let member = |principal: &thalweg_types::access::Principal| proto::RoleMember {
             role: role.to_owned(),
             principal: principal.to_string(),
         };

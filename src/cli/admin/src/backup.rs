@@ -5,7 +5,7 @@ mod restore;
 mod verify;
 
 use serde_json::json;
-use thalweg_backup::{Store, StoreLocation, listing};
+use thalweg_backup_format::{Store, StoreLocation, listing};
 use thalweg_cli_args::backups::{BackupArgs, BackupCommand, ListArgs, SelectionArgs};
 use thalweg_cli_common::connect::{connect, refused};
 use thalweg_cli_common::error::CliError;
@@ -13,8 +13,8 @@ use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line, print_lines};
 use thalweg_cli_common::time::now;
 use thalweg_client::{ClientError, proto};
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
 
 pub use points::age_text;
 
@@ -86,14 +86,9 @@ fn open(url: &str) -> Result<Store, CliError> {
 }
 
 fn call_error(error: ClientError) -> CliError {
-    match &error {
-        ClientError::Transport(status) if status.code() == tonic::Code::Unimplemented => {
-            CliError::failed("a broker is too old for backups").with_hint("finish the upgrade first")
-        }
-        _ => match error.api_error().filter(|error| hint(error).is_some()) {
-            Some(error) => api_error(error.clone()),
-            None => refused(error, None),
-        },
+    match error.api_error().filter(|error| hint(error).is_some()) {
+        Some(error) => api_error(error.clone()),
+        None => refused(error, None),
     }
 }
 

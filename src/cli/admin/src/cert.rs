@@ -15,12 +15,9 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line};
 use thalweg_tls::tokio_rustls::rustls::RootCertStore;
-use thalweg_tls::tokio_rustls::rustls::pki_types::pem::PemObject;
-use thalweg_tls::tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
-use thalweg_tls::{OWN_CA_NAME, Tls};
+use thalweg_tls::tokio_rustls::rustls::pki_types::ServerName;
+use thalweg_tls::{LOOPBACK_NAMES, OWN_CA_NAME, Tls, private_key, trusted_cas};
 
-/// Names of every server's certificate, for health checks on the same machine and for `thalweg dev`.
-const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 /// Certificates are valid from this time before their creation, because the clocks of machines differ.
 const CLOCK_SKEW: Duration = Duration::from_secs(3_600);
 
@@ -36,7 +33,7 @@ pub fn run(global: &Global, command: CertCommand) -> Result<(), CliError> {
         CertCommand::Node { names, days, target } => {
             // Servers also connect to each other.
             let usages = [ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-            let own = LOOPBACK.into_iter().filter(|own| !names.iter().any(|name| name == own));
+            let own = LOOPBACK_NAMES.into_iter().filter(|own| !names.iter().any(|name| name == own));
             let names: Vec<String> = names.iter().cloned().chain(own.map(str::to_owned)).collect();
             let written = create_signed(&target, &names, days, &usages)?;
             (written, "start the server with --tls required and these files")
@@ -120,12 +117,12 @@ fn read_ca(dir: &Path) -> Result<Issuer<'static, KeyPair>, CliError> {
         CliError::usage(error)
             .with_hint("create a CA first: thalweg cert create-ca; or set its folder with --dir")
     })?;
-    let key = std::fs::read_to_string(&key_path).map_err(CliError::failed)?;
-    let key = KeyPair::from_pem(&key)
+    let key = private_key(&key_path).map_err(CliError::failed)?;
+    let key = KeyPair::try_from(&key)
         .map_err(|_| CliError::usage(format_args!("{} contains no key of a CA", key_path.display())))?;
     // The new certificate names its issuer, so the CA must have the name that `create-ca` gives.
     let ours = ca(1).self_signed(&key).map_err(CliError::failed)?;
-    let found = CertificateDer::from_pem_file(&cert_path).map_err(CliError::failed)?;
+    let found = trusted_cas(Some(&cert_path)).map_err(CliError::failed)?.remove(0);
     let mut both = RootCertStore::empty();
     both.add(found).and_then(|()| both.add(ours.der().clone())).map_err(CliError::failed)?;
     if both.roots[0].subject != both.roots[1].subject {

@@ -1,5 +1,6 @@
 //! `thalweg cluster`.
 
+pub mod balancer;
 mod features;
 mod set_aside;
 mod skip;
@@ -17,7 +18,7 @@ use thalweg_cli_common::leader::{change, have_leader};
 use thalweg_cli_common::output::{print_json, print_line};
 use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, proto};
-use thalweg_core::access::{Operation, Resource};
+use thalweg_types::access::{Operation, Resource};
 
 /// How often the cluster's health is checked while waiting.
 const HEALTH_POLL: Duration = Duration::from_millis(500);
@@ -41,6 +42,7 @@ pub async fn run(global: &Global, args: ClusterArgs) -> Result<(), CliError> {
             let voters = change(&admin, added, |error| refused(error, None)).await?;
             print_voters(global, &format!("controller {} is a voter", voter.id), &voters)
         }
+        ClusterCommand::Balancer { command } => balancer::run(global, &admin, command).await,
         ClusterCommand::Features { command } => features::run(global, &admin, command).await,
         ClusterCommand::SetAside { command } => set_aside::run(global, &admin, command).await,
         ClusterCommand::Store { command } => store::run(global, &admin, command).await,
@@ -105,6 +107,8 @@ async fn health(global: &Global, admin: &Admin, wait: Duration, min_brokers: usi
     };
     let healthy = complaints.is_empty();
     let durability_warnings = Vec::from_iter(cluster.durability_warnings.iter().map(durability_text));
+    let low_disks = cluster.balancer_obstacles.iter().filter(|obstacle| is_low_disk(&cluster, obstacle));
+    let disk_warnings = Vec::from_iter(low_disks.map(|obstacle| obstacle.message.clone()));
     warn_of_hidden_problems(admin).await;
     match global.output {
         OutputFormat::Text if healthy => print_line("healthy")?,
@@ -114,12 +118,13 @@ async fn health(global: &Global, admin: &Admin, wait: Duration, min_brokers: usi
             "complaints": complaints,
             "security_warnings": cluster.security_warnings,
             "durability_warnings": durability_warnings,
+            "disk_warnings": disk_warnings,
             "backup": backup_json(&cluster),
         }))?,
     }
     if global.output == OutputFormat::Text {
         backup_text(&cluster).iter().for_each(|text| eprintln!("backup: {text}"));
-        for warning in cluster.security_warnings.iter().chain(&durability_warnings) {
+        for warning in cluster.security_warnings.iter().chain(&durability_warnings).chain(&disk_warnings) {
             eprintln!("warning: {warning}");
         }
     }
@@ -187,6 +192,10 @@ fn complaints(cluster: &proto::DescribeClusterResponse) -> Vec<String> {
     }));
     let gone = cluster.brokers.iter().filter(|broker| broker.fenced);
     complaints.extend(gone.map(|broker| format!("broker {} at {} is gone", broker.id, broker.endpoint)));
+    // It may have exited already. It is fenced only when its session ends, and reports no problems until then.
+    let stopping = cluster.brokers.iter().filter(|broker| broker.stopping && !broker.fenced);
+    complaints
+        .extend(stopping.map(|broker| format!("broker {} at {} is stopping", broker.id, broker.endpoint)));
     let lost = cluster.coordinators.iter().filter(|coordinator| coordinator.fenced);
     let nobody = !cluster.coordinators.is_empty() && !cluster.coordinators.iter().any(serves);
     complaints.extend(lost.map(|one| {
@@ -211,7 +220,17 @@ fn complaints(cluster: &proto::DescribeClusterResponse) -> Vec<String> {
         ));
     }
     complaints.extend(cluster.problems.iter().map(problem));
+    let stalled = cluster.balancer_obstacles.iter().filter(|obstacle| !is_low_disk(cluster, obstacle));
+    complaints.extend(stalled.map(|obstacle| format!("the balancer is stalled: {}", obstacle.message)));
     complaints
+}
+
+/// Whether an obstacle only says that a broker in service is low on disk space. The cluster is healthy until that
+/// disk is full.
+fn is_low_disk(cluster: &proto::DescribeClusterResponse, obstacle: &proto::BalancerObstacle) -> bool {
+    let mut in_service = cluster.brokers.iter().filter(|broker| !broker.fenced && !broker.draining);
+    obstacle.kind() == proto::ObstacleKind::NoRoom
+        && in_service.any(|broker| obstacle.broker_id == Some(broker.id))
 }
 
 /// The problems of replicas with damaged records that no other replica has. Such a replica cannot be copied.
@@ -285,7 +304,7 @@ fn cluster_text(cluster: &proto::DescribeClusterResponse) -> String {
             "\tBroker: {}\tEndpoint: {}\tState: {}\tRack: {rack}\tReplicas: {}\tLeaders: {}",
             broker.id,
             broker.endpoint,
-            state(broker),
+            state(cluster, broker),
             broker.replica_count,
             broker.leader_count
         ));
@@ -344,6 +363,7 @@ fn cluster_json(cluster: &proto::DescribeClusterResponse) -> Value {
         "partitions": cluster.partition_count,
         "under_replicated_partitions": cluster.under_replicated_partitions,
         "offline_partitions": cluster.offline_partitions,
+        "balancer_obstacles": Vec::from_iter(cluster.balancer_obstacles.iter().map(balancer::obstacle_json)),
         "problems": cluster.problems.iter().map(|problem| json!({
             "kind": problem.kind().as_str_name().trim_start_matches("PROBLEM_KIND_").to_lowercase(),
             "broker": problem.broker_id,
@@ -372,6 +392,8 @@ mod tests {
             ..Default::default()
         };
         assert!(complaints(&cluster).is_empty());
+        cluster.brokers[1].stopping = true;
+        assert!(complaints(&cluster)[0].ends_with("is stopping"));
         cluster.controller_leader_id = 0;
         cluster.brokers[1].fenced = true;
         cluster.offline_partitions = 2;
@@ -412,5 +434,26 @@ mod tests {
             reported[2].contains("coordinator 9") && reported[3].contains("groups are not served"),
             "{reported:?}"
         );
+    }
+
+    #[test]
+    fn a_lack_of_room_is_a_complaint_only_if_replicas_must_leave_the_broker() {
+        let no_room = proto::BalancerObstacle {
+            kind: proto::ObstacleKind::NoRoom.into(),
+            broker_id: Some(1),
+            message: "no room".to_owned(),
+            ..Default::default()
+        };
+        for (fenced, draining, is_complaint) in
+            [(false, false, false), (false, true, true), (true, false, true)]
+        {
+            let cluster = proto::DescribeClusterResponse {
+                brokers: vec![proto::Broker { id: 1, fenced, draining, ..Default::default() }],
+                balancer_obstacles: vec![no_room.clone()],
+                ..Default::default()
+            };
+            let reported = complaints(&cluster);
+            assert_eq!(reported.iter().any(|one| one.contains("no room")), is_complaint, "{reported:?}");
+        }
     }
 }

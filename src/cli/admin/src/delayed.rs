@@ -1,6 +1,6 @@
 //! `thalweg delayed`: counts, lists, reschedules and cancels delayed records.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use thalweg_cli_args::delays::{DelayedArgs, DelayedCommand, RescheduleArgs};
 use thalweg_cli_common::connect::{connect, refused};
 use thalweg_cli_common::error::CliError;
@@ -9,8 +9,8 @@ use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
 use thalweg_cli_common::time::now;
 use thalweg_client::proto::reschedule_delayed_records_request::Due;
 use thalweg_client::{Admin, Client, proto};
-use thalweg_core::units::whole_millis;
-use thalweg_json::{delayed_json, delays_json};
+use thalweg_json::{cancellation_json, delayed_json, delays_json, rescheduling_json};
+use thalweg_types::units::whole_millis;
 
 /// The most records of one page.
 const PAGE: usize = 1_000;
@@ -35,22 +35,27 @@ pub async fn run(global: &Global, args: DelayedArgs) -> Result<(), CliError> {
         DelayedCommand::Cancel { topic, ids, all, undeliverable } => {
             let request =
                 proto::CancelDelayedRecordsRequest { topic, ids, all, undeliverable, partition: None };
-            let counts = client
-                .admin()
-                .cancel_delayed_records(&request)
-                .await
-                .map_err(|error| refused(error, Some(&request.topic)))?;
-            let proto::CancelDelayedRecordsResponse { cancelled, too_late } = counts;
-            match (global.output, cancelled, too_late) {
-                (OutputFormat::Json, ..) => {
-                    print_json(&json!({"cancelled": cancelled, "too_late": too_late}))
-                }
-                (_, 0, 0) => print_line("cancelled: 0; no such record waits"),
-                _ => print_line(&format!("cancelled: {cancelled}")),
-            }?;
-            check_in_time(too_late, "cancelled")
+            cancel(global, &client.admin(), &request).await
         }
     }
+}
+
+async fn cancel(
+    global: &Global,
+    admin: &Admin,
+    request: &proto::CancelDelayedRecordsRequest,
+) -> Result<(), CliError> {
+    let response = admin.cancel_delayed_records(request).await;
+    let response = response.map_err(|error| refused(error, Some(&request.topic)))?;
+    match global.output {
+        OutputFormat::Json => print_json(&cancellation_json(&response))?,
+        OutputFormat::Text => print_line(&format!("cancelled: {}", response.cancelled))?,
+    }
+    let error = response.error.map(|error| error.message);
+    check_pending(
+        error.or_else(|| error_of_counts(&request.ids, response.cancelled, response.too_late)),
+        &request.topic,
+    )
 }
 
 async fn reschedule(global: &Global, admin: &Admin, args: RescheduleArgs) -> Result<(), CliError> {
@@ -59,27 +64,35 @@ async fn reschedule(global: &Global, admin: &Admin, args: RescheduleArgs) -> Res
     let at = deliver_at.map(|moment| Due::AtMs(moment.resolve(now()).as_millis()));
     let request = proto::RescheduleDelayedRecordsRequest { topic, ids, partition, due: after.or(at) };
     let response = admin.reschedule_delayed_records(&request).await;
-    let proto::RescheduleDelayedRecordsResponse { rescheduled, too_late, due_ms } =
-        response.map_err(|error| refused(error, Some(&request.topic)))?;
-    let moved = format!("rescheduled to {}: {rescheduled}", time(due_ms));
-    match (global.output, rescheduled, too_late) {
-        (OutputFormat::Json, ..) => {
-            print_json(&json!({"rescheduled": rescheduled, "too_late": too_late, "due_ms": due_ms}))
+    let response = response.map_err(|error| refused(error, Some(&request.topic)))?;
+    match global.output {
+        OutputFormat::Json => print_json(&rescheduling_json(&response))?,
+        OutputFormat::Text => {
+            print_line(&format!("rescheduled to {}: {}", time(response.due_ms), response.rescheduled))?;
         }
-        (_, 0, 0) => print_line("rescheduled: 0; no such record waits"),
-        _ => print_line(&moved),
-    }?;
-    check_in_time(too_late, "rescheduled")
+    }
+    let error = response.error.map(|error| error.message);
+    check_pending(
+        error.or_else(|| error_of_counts(&request.ids, response.rescheduled, response.too_late)),
+        &request.topic,
+    )
 }
 
-/// Fails if the change came too late for some records.
-fn check_in_time(too_late: u64, done: &str) -> Result<(), CliError> {
-    match too_late {
-        0 => Ok(()),
-        _ => Err(CliError::failed(format_args!(
-            "not {done}, because they are already being delivered: {too_late}"
-        ))),
+/// The error that the counts of a change show. Clients are upgraded before the brokers, and those of 0.11 report none.
+fn error_of_counts(ids: &[String], changed: u64, too_late: u64) -> Option<String> {
+    if too_late > 0 {
+        return Some(format!("the delivery of {too_late} of the records has begun"));
     }
+    let first = ids.first()?;
+    (changed == 0).then(|| format!("no record waits with the id {first:?}"))
+}
+
+/// Fails if a change has not reached all of its records.
+fn check_pending(error: Option<String>, topic: &str) -> Result<(), CliError> {
+    let Some(message) = error else { return Ok(()) };
+    Err(CliError::failed(message).with_hint(format!(
+        "the topic may have these records; see what still waits: thalweg delayed list {topic}"
+    )))
 }
 
 async fn describe(global: &Global, client: &Client, topic: Option<&str>) -> Result<(), CliError> {

@@ -1,5 +1,5 @@
 //! The commands that manage a cluster. They mostly wait for responses, so a release build optimises them only
-//! lightly (ADR 24). Subcommands that read or write records are in `thalweg-cli-records`.
+//! lightly (design/build.md). Subcommands that read or write records are in `thalweg-cli-records`.
 #![forbid(unsafe_code)]
 
 mod access;
@@ -8,6 +8,7 @@ mod broker;
 mod cert;
 mod cluster;
 mod delayed;
+mod filter_starts;
 mod group;
 mod health;
 mod mirror;

@@ -15,7 +15,7 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line};
 use thalweg_client::{Admin, ClientConfig, ClientError, check_credentials_to, proto};
-use thalweg_core::{ErrorCode, TopicId};
+use thalweg_types::{ErrorCode, TopicId};
 
 /// More of a TLS file is not read. The broker refuses a file of this size.
 const MAX_FILE_BYTES: u64 = (256 << 10) + 1;
@@ -239,11 +239,8 @@ fn print_done(global: &Global, name: &str, result: &str) -> Result<(), CliError>
 }
 
 fn call_error(error: ClientError) -> CliError {
-    match (&error, error.api_error()) {
-        (ClientError::Transport(status), _) if status.code() == tonic::Code::Unimplemented => {
-            CliError::failed("a broker is too old for mirrors").with_hint("finish the upgrade first")
-        }
-        (_, Some(error))
+    match error.api_error() {
+        Some(error)
             if error.field.as_deref() == Some("source.bootstrap")
                 && error.code == ErrorCode::PolicyViolation =>
         {

@@ -10,6 +10,8 @@ use thalweg_cli_common::error::CliError;
 
 /// The longest line that is read, in bytes.
 const MAX_LINE: u64 = 4_096;
+/// The most bytes that are read from a file.
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// What to ask on the terminal.
 #[derive(Debug, Clone, Copy)]
@@ -46,15 +48,21 @@ pub async fn password_of(file: Option<&Path>, flag: &str, ask: Ask<'_>) -> Resul
 }
 
 fn in_file(path: &Path) -> Result<String, CliError> {
-    let read = File::open(path).and_then(line);
+    let read = File::open(path).and_then(first_line_of_file);
     read.map_err(|error| CliError::usage(format_args!("cannot read {}: {error}", path.display())))
+}
+
+fn first_line_of_file(file: impl Read) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    file.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
+    line(thalweg_tls::decode_text(&bytes).map_err(io::Error::other)?.as_bytes())
 }
 
 /// The first line. Passwords can begin and end with spaces.
 fn line(from: impl Read) -> io::Result<String> {
     let mut line = String::new();
     BufReader::new(from.take(MAX_LINE)).read_line(&mut line)?;
-    let text = line.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+    let text = line.trim_end_matches(['\r', '\n']);
     if text.is_empty() {
         return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "there is no password"));
     }
@@ -105,9 +113,12 @@ mod tests {
         for (file, password) in
             [("secret", "secret"), ("secret\r\nmore\n", "secret"), ("\u{feff} a b \n", " a b ")]
         {
-            assert_eq!(line(file.as_bytes()).unwrap(), password);
+            assert_eq!(first_line_of_file(file.as_bytes()).unwrap(), password);
         }
-        assert!(line("\nsecret".as_bytes()).is_err());
+        assert!(first_line_of_file("\nsecret".as_bytes()).is_err());
+        assert_eq!(first_line_of_file(&b"\xff\xfea\0b\0\r\0\n\0"[..]).unwrap(), "ab");
+        let unmarked = first_line_of_file(&b"a\0b\0\r\0\n\0"[..]).unwrap_err().to_string();
+        assert!(unmarked.contains("byte-order mark"), "{unmarked}");
     }
 
     #[tokio::test]

@@ -2,6 +2,7 @@
 
 mod describe;
 
+use super::filter_starts;
 use super::group::offsets;
 use serde_json::json;
 use thalweg_cli_args::queues::{ConfigureArgs, QueueArgs, QueueCommand};
@@ -12,9 +13,10 @@ use thalweg_cli_common::hints::queue_error;
 use thalweg_cli_common::output::{print_json, print_line, print_lines};
 use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, proto};
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::queue::settings;
+use thalweg_json::filter_starts_json;
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::queue::settings;
 
 /// Runs a subcommand.
 pub async fn run(global: &Global, args: QueueArgs) -> Result<(), CliError> {
@@ -24,7 +26,7 @@ pub async fn run(global: &Global, args: QueueArgs) -> Result<(), CliError> {
         QueueCommand::Work(args) => thalweg_cli_records::work(global, &client, args).await,
         QueueCommand::List => describe::list(global, &admin).await,
         QueueCommand::Describe { queue } => describe::describe(global, &admin, &queue).await,
-        QueueCommand::Configure(args) => configure(global, &admin, args).await,
+        QueueCommand::Configure(args) => configure(global, &admin, *args).await,
         QueueCommand::Dead(selection) => thalweg_cli_records::list_dead(global, &admin, selection).await,
         QueueCommand::Retry(args) => thalweg_cli_records::retry_dead(global, &client, args).await,
         QueueCommand::Discard(args) => thalweg_cli_records::discard_dead(global, &admin, args).await,
@@ -46,6 +48,9 @@ async fn configure(global: &Global, admin: &Admin, args: ConfigureArgs) -> Resul
         (settings::ISOLATION, args.isolation),
         (settings::DEAD_LETTER_TOPIC, args.dead_letter_topic.clone()),
         (settings::ORDER_BY_KEY, args.order_by_key),
+        (settings::FILTER, args.filter),
+        (settings::PRIORITY, args.priority),
+        (settings::FAIR_BY, args.fair_by),
     ];
     let set = Vec::from_iter(
         flags.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).chain(args.configs),
@@ -58,21 +63,56 @@ async fn configure(global: &Global, admin: &Admin, args: ConfigureArgs) -> Resul
     let is_change = !names.is_empty()
         || !args.topics.is_empty()
         || permissions::may(admin, Operation::AlterConfigs, Resource::group(&args.queue)).await?;
-    let all = match is_change {
-        true => admin.configure_queue_with_topics(&args.queue, set, &args.unset, &args.topics).await,
-        false => admin.describe_queue_settings(&args.queue).await,
+    let changes_filter = names.iter().any(|name| name.as_str() == settings::FILTER);
+    let request = proto::ConfigureQueueRequest {
+        group_id: args.queue.clone(),
+        set: set.into_iter().collect(),
+        unset: args.unset,
+        validate_only: false,
+        topics: args.topics,
     };
-    let all = all.map_err(|error| match error.code() {
-        Some(ErrorCode::UnknownTopic) if !args.topics.is_empty() => refused(error, None),
+    let answer = match is_change {
+        true => admin
+            .configure_queue_in_detail(&request)
+            .await
+            .map(|answer| (answer.settings, answer.filter_starts)),
+        false => admin.describe_queue_settings(&args.queue).await.map(|all| (all, Vec::new())),
+    };
+    let (all, mut starts) = answer.map_err(|error| match error.code() {
+        Some(ErrorCode::UnknownTopic) if !request.topics.is_empty() => refused(error, None),
         Some(ErrorCode::UnknownTopic) => refused(error, args.dead_letter_topic.as_deref()),
         _ => queue_error(error, &args.queue),
     })?;
+    let has_earlier_jobs = filter_starts::has_earlier_jobs(admin, &args.queue, &starts).await;
+    filter_starts::skip_deleted(admin, &mut starts).await;
     match global.output {
-        OutputFormat::Text => print_lines(describe::settings_table(&all)),
-        OutputFormat::Json => {
-            print_json(&json!({"queue": args.queue, "settings": describe::settings_json(&all)}))
+        OutputFormat::Text => {
+            let mut lines = describe::settings_table(&all);
+            if changes_filter {
+                lines.push(String::new());
+                lines.extend(filter_starts::lines(
+                    starts.iter().map(|start| (start.topic.as_str(), start.partition, start.offset)),
+                ));
+            }
+            print_lines(lines)
         }
+        OutputFormat::Json => {
+            let mut configured = json!({"queue": args.queue, "settings": describe::settings_json(&all)});
+            if changes_filter {
+                configured["filter_starts"] = filter_starts_json(&starts);
+            }
+            print_json(&configured)
+        }
+    }?;
+    if has_earlier_jobs {
+        eprintln!(
+            "note: unfinished jobs before these offsets are still delivered, whatever the new filter says. To drop \
+             them all, also those that match, stop the workers and run for each partition: \
+             thalweg queue reset {} --topic TOPIC:PARTITION --to-offset OFFSET --execute",
+            args.queue
+        );
     }
+    Ok(())
 }
 
 async fn set_paused(global: &Global, admin: &Admin, queue: &str, is_paused: bool) -> Result<(), CliError> {

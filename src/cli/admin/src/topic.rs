@@ -1,10 +1,13 @@
 //! `thalweg topic`.
 
+mod add_replicas;
 mod deleted;
 mod durability;
 mod moves;
 mod trim;
 mod usage;
+
+pub(crate) use deleted::deleted_topics_obstacle;
 
 use futures_util::future::join_all;
 use serde_json::{Value, json};
@@ -19,9 +22,9 @@ use thalweg_cli_common::leader::change;
 use thalweg_cli_common::output::{comma, print_json, print_line, print_lines};
 use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, ClientError, NewTopic, PartitionOffsets, proto};
-use thalweg_core::access::{Operation, Resource, ResourceType};
-use thalweg_core::config::{expand_unit, with_unit};
-use thalweg_core::{ErrorCode, PartitionId};
+use thalweg_types::access::{Operation, Resource, ResourceType};
+use thalweg_types::config::with_unit;
+use thalweg_types::{ErrorCode, PartitionId};
 use tokio::time::timeout;
 
 /// The most partitions in one request for offsets.
@@ -39,8 +42,12 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
             let mut created = Vec::new();
             let mut failures = Failures::new(names.len());
             for name in names {
-                let topic =
-                    NewTopic { name, partitions, replication_factor, configs: plain_numbers(&configs) };
+                let topic = NewTopic {
+                    name,
+                    partitions,
+                    replication_factor,
+                    configs: configs.iter().cloned().collect(),
+                };
                 let (value, text) = match create(&admin, topic, &configs, if_not_exists).await {
                     Ok(done) => done,
                     Err(error) => {
@@ -91,7 +98,7 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
                 if partitions.is_some() {
                     permissions::require(&admin, Operation::Alter, Resource::topic(&name)).await?;
                 }
-                let altered = admin.alter_configs(&name, plain_numbers(&configs), delete_configs);
+                let altered = admin.alter_configs(&name, configs.iter().cloned().collect(), delete_configs);
                 stored = change(&admin, altered, refuse).await?;
             }
             if let Some(total) = partitions {
@@ -154,7 +161,10 @@ pub async fn run(global: &Global, args: TopicArgs) -> Result<(), CliError> {
         TopicCommand::Purge { name, id } => deleted::purge(global, &admin, &name, id.as_deref()).await,
         TopicCommand::Trim(args) => trim::run(global, &admin, args).await,
         TopicCommand::Copy(args) => thalweg_cli_records::copy(global, args).await,
-        TopicCommand::Reassign { name, partitions, replicas, cancel, wait } => {
+        TopicCommand::Reassign { name, min_replicas: Some(min_replicas), wait, .. } => {
+            add_replicas::run(global, &admin, name.as_deref(), min_replicas, wait).await
+        }
+        TopicCommand::Reassign { name, partitions, replicas, cancel, wait, min_replicas: None } => {
             let asked = moves::Reassign { name, partitions, replicas, cancel, wait };
             moves::reassign(global, &admin, asked).await
         }
@@ -237,7 +247,7 @@ impl Failures {
             return Err(error);
         }
         self.failed += 1;
-        error.report();
+        error.print();
         Ok(())
     }
 
@@ -267,11 +277,6 @@ fn created_text(topic: &proto::Topic, typed: &[(String, String)]) -> String {
         topic.name,
         settings_text(&topic.configs, typed)
     )
-}
-
-/// The settings as the cluster stores them. Controllers of an older version know no units.
-fn plain_numbers(typed: &[(String, String)]) -> BTreeMap<String, String> {
-    typed.iter().map(|(key, text)| (key.clone(), expand_unit(key, text))).collect()
 }
 
 /// The settings that the cluster stores in another form than the user typed, for example `retention.ms=7d`,
@@ -342,11 +347,11 @@ async fn offsets(admin: &Admin, topics: &[proto::Topic]) -> Offsets {
         }
     }
     let requests = by_leader.values().flat_map(|partitions| partitions.chunks(MAX_OFFSETS_REQUEST));
-    let calls = requests.map(|partitions| timeout(OFFSETS_LIMIT, admin.partition_offsets(partitions)));
+    let calls = requests.map(|partitions| timeout(OFFSETS_LIMIT, admin.partition_offset_results(partitions)));
     let mut found = Offsets::new();
     for answer in join_all(calls).await {
         let Ok(Ok(partitions)) = answer else { continue };
-        for offsets in partitions {
+        for offsets in partitions.into_iter().flatten() {
             found.insert((offsets.topic.clone(), offsets.partition.get()), offsets);
         }
     }
@@ -467,7 +472,7 @@ fn topic_json(topic: &proto::Topic) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::Offset;
+    use thalweg_types::Offset;
 
     #[test]
     fn describe_prints_kafkas_format() {

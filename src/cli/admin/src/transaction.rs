@@ -14,9 +14,9 @@ use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
 use thalweg_cli_common::permissions;
 use thalweg_cli_common::time::now;
 use thalweg_client::{Admin, ClientError, proto};
-use thalweg_core::access::{Operation, ResourceType};
-use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
-use thalweg_core::{ErrorCode, Timestamp};
+use thalweg_types::access::{Operation, ResourceType};
+use thalweg_types::internal_topics::TRANSACTIONS_TOPIC;
+use thalweg_types::{ErrorCode, Timestamp};
 
 /// Runs a subcommand.
 pub async fn run(global: &Global, args: TransactionArgs) -> Result<(), CliError> {

@@ -14,8 +14,8 @@ use thalweg_cli_common::permissions;
 use thalweg_cli_common::signals::stop_signal;
 use thalweg_cli_common::time::now;
 use thalweg_client::{Admin, Client, ClientError, Token, proto};
-use thalweg_core::access::Principal;
-use thalweg_core::{ErrorCode, Timestamp};
+use thalweg_types::access::Principal;
+use thalweg_types::{ErrorCode, Timestamp};
 
 /// Runs `thalweg user`.
 pub async fn run(global: &Global, args: UserArgs) -> Result<(), CliError> {

@@ -5,9 +5,9 @@ use clap::{Args, Subcommand};
 use std::str::FromStr;
 use std::time::Duration;
 use thalweg_client::proto;
-use thalweg_core::access::{Operation, OperationError, PatternType, Principal, ResourcePattern};
-use thalweg_core::units::{parse_bytes, parse_duration};
 use thalweg_proto::access::rule_to_proto;
+use thalweg_types::access::{Operation, OperationError, PatternType, Principal, ResourcePattern};
+use thalweg_types::units::{parse_bytes, parse_duration};
 
 #[derive(Debug, Args)]
 pub struct TokenArgs {

@@ -4,6 +4,7 @@ use crate::values::millis;
 use clap::builder::FalseyValueParser;
 use clap::{Args, Subcommand};
 use thalweg_controller::Voter;
+use thalweg_types::units::parse_size;
 
 #[derive(Debug, Args)]
 pub struct ClusterArgs {
@@ -28,6 +29,18 @@ pub enum ClusterCommand {
         /// The cluster is healthy only with at least this many brokers
         #[arg(long, env = "THALWEG_MIN_BROKERS", value_name = "N", default_value_t = 0)]
         min_brokers: usize,
+    },
+    /// Show which replicas the cluster moves and why, or pause, resume or throttle the moves
+    #[command(after_help = "Examples:
+  thalweg cluster balancer                     the state, and the current and recent moves with their reasons
+  thalweg cluster balancer plan                a dry run: an estimate of all moves
+  thalweg cluster balancer pause
+  thalweg cluster balancer throttle 200MiB     per second and broker, without a restart
+
+The list of brokers shows their disk use and traffic: thalweg broker list")]
+    Balancer {
+        #[command(subcommand)]
+        command: Option<BalancerCommand>,
     },
     /// Add a running controller to the voters. It must have been started with --join
     #[command(after_help = "Example:
@@ -119,6 +132,45 @@ pub enum SetAsideCommand {
 }
 
 #[derive(Debug, Subcommand)]
+pub enum BalancerCommand {
+    /// Show the moves that the balancer would make, and change nothing. This also works while the balancer is paused
+    #[command(visible_alias = "dry-run")]
+    Plan,
+    /// Start no more moves, not even for a drain or a repair. Moves in progress and manual reassignments continue
+    Pause,
+    /// Start moves again after a pause
+    Resume,
+    /// Set the rate at which each broker copies the backlog of its replicas, on top of the live writes
+    Throttle {
+        /// Bytes per second, such as 200MiB; `unlimited`; or `default` for each broker's
+        /// --replication-throttled-rate
+        #[arg(value_name = "RATE", value_parser = throttle_rate)]
+        rate: ThrottleRate,
+    },
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum ThrottleRate {
+    Default,
+    Unlimited,
+    BytesPerSecond(u64),
+}
+
+fn throttle_rate(text: &str) -> Result<ThrottleRate, String> {
+    match text {
+        "default" => Ok(ThrottleRate::Default),
+        "unlimited" => Ok(ThrottleRate::Unlimited),
+        size => {
+            match parse_size(size).map_err(|error| error.to_string())? {
+                0 => Err("to remove the limit, write `unlimited`; to start no moves, pause the balancer"
+                    .to_owned()),
+                rate => Ok(ThrottleRate::BytesPerSecond(rate)),
+            }
+        }
+    }
+}
+
+#[derive(Debug, Subcommand)]
 pub enum FeaturesCommand {
     /// Raise the feature level. This cannot be undone, and is refused while a process does not support the
     /// level
@@ -134,7 +186,7 @@ pub enum FeaturesCommand {
 
 #[derive(Debug, Subcommand)]
 pub enum BrokerCommand {
-    /// List the brokers with their state, replicas and leaderships
+    /// List the brokers with their state, replicas, leaderships, disk use and traffic
     #[command(visible_alias = "ls")]
     List,
     /// Decommission a broker: move all its replicas and leaderships, and report when it is safe to stop the

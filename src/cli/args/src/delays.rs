@@ -4,7 +4,7 @@ use clap::builder::FalseyValueParser;
 use clap::{ArgGroup, Args, Subcommand};
 use std::time::Duration;
 use thalweg_cli_common::time::Moment;
-use thalweg_core::units::parse_duration;
+use thalweg_types::units::parse_duration;
 
 #[derive(Debug, Args)]
 pub struct DelayedArgs {

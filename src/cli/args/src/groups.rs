@@ -1,11 +1,11 @@
 //! Arguments of the `group` command.
 
-use clap::builder::FalseyValueParser;
+use clap::builder::{FalseyValueParser, NonEmptyStringValueParser};
 use clap::{Args, Subcommand, ValueEnum};
 use std::str::FromStr;
 use std::time::Duration;
 use thalweg_cli_common::time::Moment;
-use thalweg_core::units::parse_duration;
+use thalweg_types::units::parse_duration;
 
 #[derive(Debug, Args)]
 pub struct GroupArgs {
@@ -40,6 +40,24 @@ pub enum GroupCommand {
         #[arg(required = true, value_name = "GROUP")]
         groups: Vec<String>,
     },
+    /// Show or change the filter of a group. A change creates the group if necessary
+    #[command(after_help = "Examples:
+  thalweg group configure billing --filter \"header.kind=paid OR header.kind=refunded\"
+  thalweg group configure billing --no-filter
+
+For a change, the group must have no members: stop its consumers first. The filter applies from the committed offsets on.
+A group with a filter refuses clients that fetch whole batches: Kafka's, the Rust SDK, and `thalweg consume --group`.")]
+    Configure {
+        /// Name of the group
+        #[arg(value_name = "GROUP")]
+        group: String,
+        /// Skip the records that fail this filter
+        #[arg(long, env = "THALWEG_GROUP_FILTER", value_name = "FILTER", value_parser = NonEmptyStringValueParser::new())]
+        filter: Option<String>,
+        /// Remove the filter
+        #[arg(long, env = "THALWEG_GROUP_NO_FILTER", value_parser = FalseyValueParser::new())]
+        no_filter: bool,
+    },
     /// Change a group's committed offsets, to replay or skip records. Without --execute, only show the new
     /// offsets
     #[command(after_help = "Examples:
@@ -50,7 +68,7 @@ pub enum GroupCommand {
   thalweg group reset-offsets billing --shift-by -100 --execute
 
 The group must have no members: stop its consumers first.
-An offset outside the log is set to the nearest offset in the log.")]
+--to-offset fails beyond the end of a partition. Other positions outside the log move to the nearest offset in it.")]
     ResetOffsets(ResetArgs),
     /// Delete groups and all their committed offsets
     Delete {

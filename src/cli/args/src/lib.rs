@@ -1,7 +1,7 @@
 //! The arguments of the client commands. `thalweg-cli-parser` adds those of the servers.
 //!
 //! clap generates much code that runs only once, so even a release build does not optimise this crate
-//! (ADR 24). Code that runs for each record does not belong here.
+//! (design/build.md). Code that runs for each record does not belong here.
 #![forbid(unsafe_code)]
 #![allow(missing_docs, reason = "clap prints doc comments as help, so only help texts have them")]
 
@@ -29,7 +29,10 @@ pub use access::{
     AclArgs, AclCommand, QuotaArgs, QuotaCommand, RoleArgs, RoleCommand, RoleMembers, TokenArgs,
     TokenCommand, principal,
 };
-pub use admin::{BrokerCommand, ClusterArgs, ClusterCommand, FeaturesCommand, SetAsideCommand};
+pub use admin::{
+    BalancerCommand, BrokerCommand, ClusterArgs, ClusterCommand, FeaturesCommand, SetAsideCommand,
+    ThrottleRate,
+};
 pub use cert::{CertArgs, CertCommand, CertTarget};
 pub use groups::{GroupArgs, GroupCommand, ResetArgs, StateArg, TopicChoice};
 pub use health::HealthArgs;
@@ -41,3 +44,4 @@ pub use transactions::{
     AbortArgs, OutcomeArg, ResolveArgs, TransactionArgs, TransactionCommand, TransactionStateArg,
 };
 pub use users::{LoginArgs, PasswordArgs, UserArgs, UserCommand};
+pub use values::{millis, seconds, size};

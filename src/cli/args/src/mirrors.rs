@@ -5,7 +5,7 @@ use clap::builder::FalseyValueParser;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 use std::time::Duration;
-use thalweg_core::units::parse_duration;
+use thalweg_types::units::parse_duration;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:

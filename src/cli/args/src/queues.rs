@@ -6,7 +6,7 @@ use clap::builder::FalseyValueParser;
 use clap::{Args, Subcommand};
 use std::ffi::OsString;
 use std::time::Duration;
-use thalweg_core::units::parse_duration;
+use thalweg_types::units::parse_duration;
 
 #[derive(Debug, Args)]
 pub struct QueueArgs {
@@ -28,6 +28,7 @@ The command gets the record's value on its standard input, and these variables:
   QUEUE_HEADERS              all headers as JSON, if that has at most 64 KiB
   QUEUE_HEADER_CONTENT_TYPE  the last header content-type, if it is text; likewise for other headers
   TRACEPARENT, TRACESTATE    the job's span, or without OpenTelemetry export the record's trace context
+  BAGGAGE                    the record's OpenTelemetry baggage
 
 Its exit status 0 accepts the record, and --reject-status makes it dead. After any other, the record is
 delivered again. The end of its error output becomes the reason of the failure.
@@ -37,7 +38,7 @@ worker ends earlier, the lock is lost, or the job times out.")]
     /// List the queues, with their records in each state
     #[command(visible_alias = "ls")]
     List,
-    /// Show a queue's settings, workers, and the records in each state
+    /// Show a queue's settings, workers, priorities, largest tenants, and the records in each state
     Describe {
         /// Name of the queue
         #[arg(value_name = "QUEUE")]
@@ -47,8 +48,11 @@ worker ends earlier, the lock is lost, or the job times out.")]
     #[command(after_help = "Examples:
   thalweg queue configure mailers --deliveries 10 --pause 5s --dead-letter-topic mails-failed
   thalweg queue configure accounts --order-by-key
+  thalweg queue configure mailers --filter \"header.tenant=small OR key=none\"
+  thalweg queue configure mailers --priority urgent,bulk
+  thalweg queue configure mailers --fair-by header.tenant
   thalweg queue configure mailers --unset errors.deadletterqueue.topic.name")]
-    Configure(ConfigureArgs),
+    Configure(Box<ConfigureArgs>),
     /// Stop the deliveries of a queue. Its workers stay connected, and finish their jobs
     Pause {
         /// Name of the queue
@@ -79,11 +83,12 @@ worker ends earlier, the lock is lost, or the job times out.")]
   thalweg queue reset mailers --to-latest --execute     drop all records that wait
   thalweg queue reset mailers --by-duration 2h --execute   deliver the records of the last two hours again
 
-The queue must have no workers: stop them first. It also forgets its list of dead records.")]
+The queue must have no workers: stop them first. Dead records before the new offsets stay listed.
+Retry or discard the later ones first, unless they have a dead letter.")]
     Reset(ResetArgs),
     /// Delete queues. Their topics stay
     Delete {
-        /// Names of the queues. They must have no workers
+        /// Names of the queues. They must have no workers, and no dead records without a dead letter
         #[arg(required = true, value_name = "QUEUE")]
         queues: Vec<String>,
     },
@@ -172,6 +177,17 @@ pub struct ConfigureArgs {
     /// Deliver the records of one key in order (FIFO). Turn it off with --order-by-key=false
     #[arg(long, env = "THALWEG_QUEUE_ORDER_BY_KEY", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub order_by_key: Option<String>,
+    /// Skip the records that fail this filter, such as header.kind=mail. Remove it with --unset share.filter
+    #[arg(long, env = "THALWEG_QUEUE_FILTER", value_name = "FILTER")]
+    pub filter: Option<String>,
+    /// The queue's topics, the most urgent first: urgent,bulk. With weights, as in urgent:9,bulk:1, they share the
+    /// deliveries in that ratio. Remove it with --unset share.priority
+    #[arg(long, env = "THALWEG_QUEUE_PRIORITY", value_name = "TOPIC[:WEIGHT],...")]
+    pub priority: Option<String>,
+    /// Share the workers evenly among the tenants that this part of a record names: key or header.NAME. Remove it with
+    /// --unset share.fair.by
+    #[arg(long, env = "THALWEG_QUEUE_FAIR_BY", value_name = "PART")]
+    pub fair_by: Option<String>,
     /// Any setting, by its name. Can be repeated
     #[arg(long = "config", env = "THALWEG_QUEUE_CONFIG", value_name = "KEY=VALUE", value_parser = key_value)]
     pub configs: Vec<(String, String)>,
@@ -209,7 +225,7 @@ pub struct DiscardArgs {
 pub struct RetryArgs {
     #[command(flatten)]
     pub selection: DeadSelection,
-    /// Redrive: write the letters of the records that are still dead to their topics again, where consumer groups read them too
+    /// Redrive: write the letters of the records that are still dead to their topics again, for this queue only
     #[arg(long, env = "THALWEG_QUEUE_FROM_DEAD_LETTER_TOPIC", value_parser = FalseyValueParser::new())]
     pub from_dead_letter_topic: bool,
     /// Also write letters whose jobs may be done already, or whose keys may have newer values

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::time::Moment;
 use thalweg_client::Start;
-use thalweg_core::Offset;
+use thalweg_types::Offset;
 
 /// The bytes between key and value. Clap would read a field of the type `Vec` as a list.
 pub type KeySeparator = Vec<u8>;
@@ -37,6 +37,12 @@ pub struct CopyArgs {
     /// Copy the topic although it has delayed records that are not due yet. The copy will lack them
     #[arg(long, env = "THALWEG_WITHOUT_DELAYED", value_parser = FalseyValueParser::new())]
     pub without_delayed: bool,
+    /// Copy although the target topic has records. Those that an earlier copy has written are written again
+    #[arg(long, env = "THALWEG_APPEND", value_parser = FalseyValueParser::new())]
+    pub append: bool,
+    /// Do not carry message ids over. The target topic then stores a repeat of a copied record again
+    #[arg(long, env = "THALWEG_WITHOUT_MESSAGE_IDS", value_parser = FalseyValueParser::new())]
+    pub without_message_ids: bool,
 }
 
 /// Arguments of `produce`.
@@ -57,8 +63,7 @@ pub struct CopyArgs {
   echo 'withdrew 30' | thalweg produce account-7 --expect-offset 42   only if nobody has written since offset 41
 
 Only the final \\n of a line is removed; all other bytes are kept. A key does not get the byte-order mark or
-the \\r at the end of a line that a file from Windows has. If the first line of a file is a record as
-`consume -o json` prints it, all lines must be such records. Use --input to set the format yourself.")]
+the \\r at the end of a line that a file from Windows has. UTF-16 text is refused.")]
 pub struct ProduceArgs {
     /// Name of the topic
     pub topic: String,
@@ -66,8 +71,7 @@ pub struct ProduceArgs {
     #[arg(value_name = "FILE|-")]
     pub files: Vec<PathBuf>,
     /// Format of the input. lines: each line is a value. json: each line is a record as `consume -o json`
-    /// prints it, and only its "value" is required. array: each element of a JSON array is a value [default: json
-    /// if the first line is a complete record of that kind, else lines]
+    /// prints it, and only its "value" is required. array: each element of a JSON array is a value [default: lines]
     #[arg(long, env = "THALWEG_INPUT", value_enum, value_name = "lines|json|array", ignore_case = true, aliases = ["input-format", "format"])]
     pub input: Option<InputFormat>,
     /// Text between the key and the value of a line, for example ':' or '\t' for a tab. A line without this
@@ -95,7 +99,7 @@ pub struct ProduceArgs {
     pub acks: thalweg_client::Acks,
     /// Compression codec of batches: none, gzip, snappy, lz4 or zstd
     #[arg(long, env = "THALWEG_COMPRESSION", value_name = "C", default_value = "none", value_parser = compression)]
-    pub compression: thalweg_core::compression::Compression,
+    pub compression: thalweg_types::compression::Compression,
     /// Header for all records. Can be repeated
     #[arg(short = 'H', long = "header", env = "THALWEG_HEADER", value_name = "K=V", value_parser = key_value)]
     pub headers: Vec<(String, String)>,
@@ -126,7 +130,7 @@ pub struct ProduceArgs {
     #[arg(long, env = "THALWEG_TRANSACTION_TIMEOUT_MS", value_name = "MS", default_value_t = 60_000, value_parser = millis)]
     pub transaction_timeout_ms: u64,
     /// Store the records now, and append them to the topic after this time, such as 10m. At most 366d
-    #[arg(long, env = "THALWEG_DELAY", value_name = "TIME", value_parser = thalweg_core::units::parse_duration, group = "due")]
+    #[arg(long, env = "THALWEG_DELAY", value_name = "TIME", value_parser = thalweg_types::units::parse_duration, group = "due")]
     pub delay: Option<std::time::Duration>,
     /// Store the records now, and append them to the topic at this time: RFC 3339 (2026-01-31T12:00:00Z), or
     /// milliseconds since 1970
@@ -135,6 +139,9 @@ pub struct ProduceArgs {
     /// Id by which `thalweg delayed cancel` finds the records [default: one for each record, which -o json prints]
     #[arg(long, env = "THALWEG_DELAY_ID", value_name = "ID", requires = "due")]
     pub delay_id: Option<String>,
+    /// Let each delayed record replace the waiting records that have its key and its delay id
+    #[arg(long, env = "THALWEG_DELAY_REPLACE", value_parser = FalseyValueParser::new(), requires = "due", conflicts_with = "transactional_id")]
+    pub replace: bool,
     /// Compare-and-set: write only if the partition has no record at or after this offset. The whole input is
     /// written, or nothing. Needs --partition, one key for all records, or a topic with one partition
     #[arg(long, env = "THALWEG_EXPECT_OFFSET", value_name = "N", value_parser = clap::value_parser!(i64).range(0..), conflicts_with_all = ["due", "transactional_id"])]
@@ -153,7 +160,7 @@ pub struct ProduceArgs {
 #[command(next_help_heading = "Schemas")]
 pub struct EncodingArgs {
     /// Each value is JSON, which can span lines. Encode it with the latest schema of the subject TOPIC-value. Records
-    /// of `consume --decode -o json` keep their own schema and message
+    /// of `consume --decode -o json` need --input json, and keep their own schema and message
     #[arg(long, env = "THALWEG_ENCODE", value_parser = FalseyValueParser::new())]
     pub encode: bool,
     /// Encode the values with a schema of this subject
@@ -450,6 +457,6 @@ pub fn acks(text: &str) -> Result<thalweg_client::Acks, String> {
 }
 
 /// Parses `--compression`.
-pub fn compression(text: &str) -> Result<thalweg_core::compression::Compression, String> {
+pub fn compression(text: &str) -> Result<thalweg_types::compression::Compression, String> {
     text.parse().map_err(|_| "expected none, gzip, snappy, lz4 or zstd".to_owned())
 }

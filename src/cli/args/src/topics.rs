@@ -142,14 +142,16 @@ This cannot be undone. Topics that are only compacted cannot be trimmed."
   thalweg topic copy events events --to-bootstrap other-cluster:9292
   thalweg topic copy events events-copy --follow             keep copying until Ctrl-C
 
-Keys, values, headers and timestamps are kept. If both topics have the same number of partitions, each record stays in its partition;
-otherwise its key selects the partition. Offsets are not kept. A target topic that does not exist is created like the source topic.")]
+Keys, values, headers, timestamps and the message ids within dedup.window.ms are kept. If both topics have the same number of
+partitions, each record stays in its partition; otherwise its key selects the partition. Offsets are not kept. A target topic
+that does not exist is created like the source topic. One that has records is refused without --append.")]
     Copy(CopyArgs),
-    /// Move partitions to other brokers, or show the progress of such moves
+    /// Move partitions to other brokers, add replicas, or show the progress of such moves
     #[command(after_help = "Examples:
   thalweg topic reassign events --replicas 2,3,4                 all partitions; broker 2 is the preferred leader
   thalweg topic reassign events --partition 0 --replicas 2,3,4 --wait
   thalweg topic reassign events --partition 0 --cancel
+  thalweg topic reassign --min-replicas 3 --wait                 raise the replication factor of all topics to 3
   thalweg topic reassign                                         show all moves in progress")]
     Reassign {
         /// Name of the topic. Without a topic, show the moves in progress of all topics
@@ -173,6 +175,10 @@ otherwise its key selects the partition. Offsets are not kept. A target topic th
             requires = "name"
         )]
         replicas: Vec<i32>,
+        /// Add replicas to each partition that has fewer than this, on brokers that the cluster chooses. Without a topic,
+        /// to all topics
+        #[arg(long, env = "THALWEG_MIN_REPLICAS", value_name = "N", conflicts_with_all = ["partitions", "replicas", "cancel"])]
+        min_replicas: Option<u32>,
         /// Cancel the move: remove the replicas that are being added, and keep the old ones
         #[arg(long, env = "THALWEG_REASSIGN_CANCEL", value_parser = FalseyValueParser::new(), conflicts_with = "replicas", requires = "name")]
         cancel: bool,

@@ -4,7 +4,7 @@ use super::TopicChoice;
 use clap::{Args, Subcommand, ValueEnum};
 use std::str::FromStr;
 use std::time::Duration;
-use thalweg_core::units::parse_duration;
+use thalweg_types::units::parse_duration;
 
 #[derive(Debug, Args)]
 pub struct TransactionArgs {

@@ -5,8 +5,8 @@ use clap::builder::FalseyValueParser;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 use std::time::Duration;
-use thalweg_core::access::Principal;
-use thalweg_core::units::parse_duration;
+use thalweg_types::access::Principal;
+use thalweg_types::units::parse_duration;
 
 #[derive(Debug, Args)]
 pub struct UserArgs {

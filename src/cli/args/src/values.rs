@@ -1,6 +1,6 @@
 //! Parses the values of flags.
 
-use thalweg_core::units::{UnitError, parse_bytes, parse_duration, parse_size, whole_millis};
+use thalweg_types::units::{UnitError, parse_bytes, parse_duration, parse_size, whole_millis};
 
 /// Parses a flag whose name ends in `-ms`: a number of milliseconds, such as `500`, or a time with a unit.
 pub fn millis(text: &str) -> Result<u64, String> {

@@ -7,7 +7,7 @@ use crate::time::now;
 use futures_util::future::BoxFuture;
 use std::time::{Duration, Instant};
 use thalweg_client::{Client, ClientConfig, ClientError, ConfigError, Token};
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 use tonic::Code;
 
 /// The pause between two attempts to connect.
@@ -30,7 +30,7 @@ pub async fn connect_in_rack(global: &Global, rack: Option<String>) -> Result<Cl
     connect_with(global, config, Duration::ZERO).await
 }
 
-/// Returns a boxed future, so that it is compiled only in this crate (ADR 24).
+/// Returns a boxed future, so that it is compiled only in this crate.
 fn connect_with(
     global: &Global,
     config: ClientConfig,
@@ -112,6 +112,10 @@ pub fn refused(error: ClientError, topic: Option<&str>) -> CliError {
         Some(ErrorCode::StorageError) if error.to_string().contains("the object ") => {
             Some("see thalweg cluster health, and docs/runbooks/object-store.md".to_owned())
         }
+        None if is_unknown_call(&error) => Some(
+            "the broker does not know this call; upgrade the cluster, or use the `thalweg` of its version"
+                .to_owned(),
+        ),
         Some(code) if !needs_more_than_a_rule(&error) => CliError::hint_for(code, topic),
         _ => None,
     };
@@ -123,6 +127,10 @@ pub fn refused(error: ClientError, topic: Option<&str>) -> CliError {
         Some(hint) => failed.with_hint(hint),
         None => failed,
     }
+}
+
+fn is_unknown_call(error: &ClientError) -> bool {
+    matches!(error, ClientError::Transport(status) if status.code() == Code::Unimplemented)
 }
 
 /// Converts the error of a client's setting.
@@ -147,6 +155,12 @@ fn needs_more_than_a_rule(error: &ClientError) -> bool {
 mod tests {
     use super::*;
     use thalweg_proto::ApiError;
+
+    #[test]
+    fn an_unknown_call_has_a_hint_about_versions() {
+        let error = ClientError::Transport(tonic::Status::unimplemented("").into());
+        assert!(format!("{:?}", refused(error, None)).contains("upgrade the cluster"));
+    }
 
     #[test]
     fn an_error_of_the_object_store_has_no_hint_about_the_disk() {

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io;
 use std::process::ExitCode;
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 
 /// Error of a command: a message and often a hint.
 #[derive(Debug)]
@@ -109,13 +109,18 @@ impl CliError {
 
     /// Prints the error to standard error and returns the exit code.
     pub fn report(self) -> ExitCode {
+        self.print();
+        ExitCode::from(self.exit)
+    }
+
+    /// Prints the error and its hint to standard error.
+    pub fn print(&self) {
         if !self.quiet {
             eprintln!("error: {}", self.message);
-            if let Some(hint) = self.hint {
+            if let Some(hint) = &self.hint {
                 eprintln!("hint: {hint}");
             }
         }
-        ExitCode::from(self.exit)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The format strings of `consume`, which are those of kcat.
 
 use std::io::{self, Write};
-use thalweg_core::batch::RecordView;
+use thalweg_types::batch::RecordView;
 
 /// A parsed format string.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,8 +6,8 @@ use clap::{Args, ValueEnum};
 use std::path::PathBuf;
 use std::time::Duration;
 use thalweg_client::Token;
-use thalweg_core::units::parse_duration;
 use thalweg_tls::{ServerOptions, Tls};
+use thalweg_types::units::parse_duration;
 
 /// The heading in `--help` of the flags for the connection. It follows the command's own flags.
 const CONNECTION: &str = "Connection and TLS";

@@ -3,7 +3,7 @@
 use crate::connect::refused;
 use crate::error::CliError;
 use thalweg_client::ClientError;
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 
 /// Converts the error of a request for a queue, and adds a hint.
 pub fn queue_error(error: ClientError, queue: &str) -> CliError {

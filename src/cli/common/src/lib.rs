@@ -11,13 +11,14 @@ pub mod logins;
 pub mod output;
 pub mod permissions;
 pub mod profiles;
+pub mod program;
 pub mod signals;
 pub mod time;
 
 /// A running command.
 ///
 /// Rust compiles an `async fn` in the crate that polls it. So a command that another crate calls returns a
-/// boxed future, which is compiled in the command's own crate, at that crate's optimisation level (ADR 24).
+/// boxed future, which is compiled in the command's own crate, at that crate's optimisation level.
 pub type CommandFuture<'a> = futures_util::future::BoxFuture<'a, Result<(), error::CliError>>;
 
 /// Whether this is the quickly compiled build of `cargo run`, and not that of `--release`.

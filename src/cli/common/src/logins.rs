@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
-use thalweg_core::Timestamp;
+use thalweg_types::Timestamp;
 
 /// The saved logins of a user.
 #[derive(Debug, Clone)]

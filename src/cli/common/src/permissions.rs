@@ -3,17 +3,15 @@
 //! A command with several steps calls [`require`] before its first change. Lists leave out what the caller may not see,
 //! so a command calls [`may`] before it concludes that something does not exist.
 //!
-//! Everything counts as allowed if the broker does not enforce access control, or is too old to tell. The broker still
-//! checks each step.
+//! Everything counts as allowed if the broker does not enforce access control. The broker still checks each step.
 
 use crate::connect::refused;
 use crate::error::CliError;
 use std::sync::Arc;
 use thalweg_client::{Admin, Client, ClientError, TopicMetadata, proto};
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Resource, ResourceType};
 use thalweg_proto::access::{operation_to_proto, resource_type_to_proto};
-use tonic::Code;
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Operation, Resource, ResourceType};
 
 /// The limit of `managed_principals`.
 const MAX_USERS_IN_CHECK: usize = 1_000;
@@ -102,7 +100,7 @@ fn request(operation: Operation, resource: Resource<'_>) -> proto::CheckAccessRe
     }
 }
 
-/// Returns `None` if the broker cannot tell: it knows no callers, or it does not know the call or the kind of resource.
+/// Returns `None` if the broker cannot tell: it does not know the caller, or the name is not valid.
 async fn check(
     admin: &Admin,
     request: proto::CheckAccessRequest,
@@ -110,7 +108,6 @@ async fn check(
     match admin.check_access(request).await {
         Ok(response) => Ok(Some(response)),
         Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => Ok(None),
-        Err(ClientError::Transport(status)) if status.code() == Code::Unimplemented => Ok(None),
         Err(error) => Err(error),
     }
 }

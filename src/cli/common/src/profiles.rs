@@ -4,6 +4,7 @@
 //! folder. The file `thalweg/profile` there names the one in use.
 
 use crate::error::CliError;
+use clap::{ArgMatches, Command};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use thalweg_runtime::config::ConfigFile;
@@ -24,6 +25,19 @@ pub fn config_folder() -> Option<PathBuf> {
     let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let config = variable("XDG_CONFIG_HOME").or_else(|| variable("HOME").map(|home| home.join(".config")));
     config.map(|config| config.join("thalweg"))
+}
+
+/// Sets the values of a profile as the defaults of the command's flags. The profile is that of `--profile` in
+/// `matches`, or else the one in use.
+pub fn set_defaults(command: Command, matches: &ArgMatches) -> Result<Command, CliError> {
+    let Some(profiles) = Profiles::of_user() else { return Ok(command) };
+    let Some(name) = matches.get_one::<String>("profile").cloned().or_else(|| profiles.current()) else {
+        return Ok(command);
+    };
+    Ok(profiles.load(&name)?.into_iter().fold(command, |command, (flag, value)| {
+        // Clap needs a `'static` default. There is only one profile, so the leak is small.
+        command.mut_arg(flag.replace('-', "_"), |arg| arg.default_value(&*value.leak()))
+    }))
 }
 
 /// The saved profiles of a user.

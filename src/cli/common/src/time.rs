@@ -5,8 +5,8 @@ use jiff::fmt::temporal::Pieces;
 use jiff::tz::Offset;
 use regex::Regex;
 use std::str::FromStr;
-use thalweg_core::Timestamp;
-use thalweg_core::units::{parse_duration, parse_epoch_millis};
+use thalweg_types::Timestamp;
+use thalweg_types::units::{parse_duration, parse_epoch_millis};
 
 /// A time that the user has given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

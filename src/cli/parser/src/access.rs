@@ -7,7 +7,7 @@ use std::sync::Arc;
 use thalweg_broker::{AccessConfig, AccessMode, SecretHash};
 use thalweg_cli_args::principal;
 use thalweg_cli_common::error::CliError;
-use thalweg_core::access::Principal;
+use thalweg_types::access::Principal;
 
 /// The shortest administrator's token, in characters. Nobody should be able to guess it.
 const MIN_ADMIN_TOKEN: usize = 16;
@@ -56,9 +56,11 @@ impl AccessArgs {
     /// The settings of a broker. Reads the administrator's token.
     pub fn config(&self) -> Result<AccessConfig, CliError> {
         let admin_token = self.admin_token_file.as_ref().map(|path| {
-            let read = std::fs::read(path).map(|bytes| thalweg_tls::decode_text(&bytes));
-            let text = read
-                .map_err(|error| CliError::usage(format_args!("cannot read {}: {error}", path.display())))?;
+            let unreadable = |why: &dyn std::fmt::Display| {
+                CliError::usage(format_args!("cannot read {}: {why}", path.display()))
+            };
+            let bytes = std::fs::read(path).map_err(|error| unreadable(&error))?;
+            let text = thalweg_tls::decode_text(&bytes).map_err(|error| unreadable(&error))?;
             let token = text.trim();
             if token.len() < MIN_ADMIN_TOKEN || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
                 let message = format_args!(

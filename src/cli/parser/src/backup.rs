@@ -4,7 +4,7 @@ use clap::Args;
 use std::time::Duration;
 use thalweg_broker::{BackupConfig, StoreLocation};
 use thalweg_cli_common::error::CliError;
-use thalweg_core::units::parse_duration;
+use thalweg_types::units::parse_duration;
 
 /// Where a broker writes and reads restore points. The URLs are texts, because the parser of flags would repeat a
 /// refused value with its credentials.

@@ -4,7 +4,7 @@ use clap::Args;
 use std::time::Duration;
 use thalweg_broker::CleanerConfig;
 use thalweg_broker::config::DEFAULT_CLEANER_THREADS;
-use thalweg_core::units::{parse_duration, parse_size};
+use thalweg_types::units::{parse_duration, parse_size};
 
 /// How a broker compacts logs.
 #[derive(Debug, Clone, Copy, Args)]

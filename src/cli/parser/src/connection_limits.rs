@@ -1,11 +1,11 @@
 //! Flags for the limits that apply to clients before a broker knows who they are.
 
 use clap::Args;
-use thalweg_core::units::parse_size;
 use thalweg_runtime::ServerConfig;
 use thalweg_runtime::server::{
     DEFAULT_MAX_CONCURRENT_STREAMS, DEFAULT_MAX_CONNECTIONS_PER_ADDRESS, DEFAULT_MAX_HANDSHAKES_PER_ADDRESS,
 };
+use thalweg_types::units::parse_size;
 
 /// The range of `--max-header-size`, in bytes. A token of an OpenID Connect provider alone can have several
 /// KiB.

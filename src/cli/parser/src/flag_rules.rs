@@ -6,8 +6,8 @@ use clap::ArgMatches;
 use clap::parser::ValueSource;
 use thalweg_cli_args::records::InputFormat;
 use thalweg_cli_common::error::CliError;
-use thalweg_core::delay::AFTER_HEADER;
-use thalweg_core::units::parse_duration;
+use thalweg_types::delay::AFTER_HEADER;
+use thalweg_types::units::parse_duration;
 
 /// When a flag has no effect. Flags are named by their ids.
 enum When {
@@ -22,12 +22,18 @@ enum When {
     Off(&'static [&'static str]),
     /// The flag is one of all commands, but a server does not use it.
     InServer,
+    /// Always, for this reason.
+    Always(&'static str),
 }
 
 /// The commands that run a server, and those that run a broker.
 const SERVERS: &str = "dev broker controller coordinator";
 const BROKERS: &str = "dev broker";
 
+/// The commands that connect to no server.
+const OFFLINE: &str = "log/dump cert/create-ca cert/create-node cert/create-client completions";
+
+const NO_CONNECTION: When = When::Always("here, because this command connects to no server");
 const NO_ACCESS_CONTROL: When = When::Off(&["access_control"]);
 const NO_PORT_WITH_TLS: When = When::Off(&["tls", "metrics_tls"]);
 
@@ -51,6 +57,18 @@ const RULES: &[(&str, &str, When)] = &[
     ("consume", "output", When::With("format")),
     ("topic/copy", "timeout_ms", When::WithSwitch("follow")),
     ("topic/copy", "without_delayed", When::WithSwitch("follow")),
+    (
+        "health",
+        "bootstrap",
+        When::Always("here; use `thalweg health HOST:PORT`, or `thalweg cluster health`"),
+    ),
+    (OFFLINE, "bootstrap", NO_CONNECTION),
+    (OFFLINE, "token_file", NO_CONNECTION),
+    (OFFLINE, "allow_plaintext_credentials", NO_CONNECTION),
+    (OFFLINE, "profile", NO_CONNECTION),
+    (OFFLINE, "tls_ca_file", NO_CONNECTION),
+    (OFFLINE, "tls_cert_file", NO_CONNECTION),
+    (OFFLINE, "tls_key_file", NO_CONNECTION),
     ("topic/alter", "force", When::Without("partitions")),
     (SERVERS, "metrics_tls", When::Without("metrics_listen")),
     (SERVERS, "tls_server_names", When::Off(&["tls"])),
@@ -95,19 +113,15 @@ impl When {
     /// The condition in words, if it holds.
     fn condition(&self, matches: &ArgMatches) -> Option<String> {
         let is_off = |id: &&str| matches.get_raw(id).into_iter().flatten().all(|value| value == "off");
-        // A key separator implies plain lines.
-        let input = || {
-            let implied = matches.contains_id("key_separator").then_some(InputFormat::Lines);
-            matches.get_one("input").copied().or(implied)
-        };
+        let input = || matches.get_one("input").copied().unwrap_or(InputFormat::Lines);
         match *self {
             When::Without(other) if !matches.contains_id(other) => Some(format!("without {}", flag(other))),
             When::With(other) if matches.contains_id(other) => Some(format!("with {}", flag(other))),
-            When::WithInput(InputFormat::Json) if input() == Some(InputFormat::Json) => {
+            When::WithInput(InputFormat::Json) if input() == InputFormat::Json => {
                 Some("with --input json".to_owned())
             }
-            When::WithInput(InputFormat::Lines) if input() == Some(InputFormat::Lines) => {
-                Some("with plain lines".to_owned())
+            When::WithInput(InputFormat::Lines) if input() == InputFormat::Lines => {
+                Some("with plain lines; records need --input json".to_owned())
             }
             When::WithSwitch(other) if matches.get_flag(other) => Some(format!("with {}", flag(other))),
             When::WithOneTombstone if matches.get_flag("null_value") && matches.contains_id("key") => {
@@ -116,13 +130,14 @@ impl When {
             When::Off(modes) if modes.iter().all(is_off) => {
                 Some(format!("without {} required or permissive", flag(modes[0])))
             }
+            When::Always(reason) => Some(reason.to_owned()),
             When::InServer => Some("in a server".to_owned()),
             _ => None,
         }
     }
 }
 
-/// Refuses a bare number in the delay header. A broker takes it as milliseconds, which is how libraries write it.
+/// Refuses a bare number in the delay header, before any input is read.
 fn check_delay_headers(matches: &ArgMatches) -> Result<(), CliError> {
     let headers = matches.get_many::<(String, String)>("headers").into_iter().flatten();
     for (name, value) in headers.filter(|(name, _)| name == AFTER_HEADER) {
@@ -167,6 +182,22 @@ mod tests {
     }
 
     #[test]
+    fn a_command_without_a_connection_refuses_its_flags() {
+        for line in
+            ["log dump f --bootstrap a:1", "cert create-ca --tls-ca-file f", "completions bash --profile p"]
+        {
+            assert!(refusal(line).unwrap().contains("connects to no server"), "{line}");
+        }
+        assert_eq!(refusal("cert create-node a"), None);
+    }
+
+    #[test]
+    fn health_does_not_check_another_server_than_the_named_one() {
+        assert!(refusal("health --bootstrap a:1").unwrap().contains("thalweg health HOST:PORT"));
+        assert_eq!(refusal("cluster health --bootstrap a:1"), None);
+    }
+
+    #[test]
     fn a_flag_without_effect_is_refused() {
         for (line, flag, condition) in [
             (
@@ -176,7 +207,11 @@ mod tests {
             ),
             ("produce t --key-separator : --input jsonl", "--key-separator", "with --input json"),
             ("produce t file --null-value --key k", "a file", "with both --null-value and --key"),
-            ("produce t --keep-partitions --key-separator :", "--keep-partitions", "with plain lines"),
+            (
+                "produce t --keep-partitions",
+                "--keep-partitions",
+                "with plain lines; records need --input json",
+            ),
             ("produce t --null-value --encode", "--encode", "with --null-value"),
             ("queue work q t --reject-status 3", "--reject-status", "without a command"),
             ("queue work q t --snooze 1m", "--snooze", "without a command"),

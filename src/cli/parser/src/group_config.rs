@@ -4,8 +4,8 @@ use clap::Args;
 use std::time::Duration;
 use thalweg_cli_common::error::CliError;
 use thalweg_coordinator::GroupConfig;
-use thalweg_core::group::heartbeat::MAX_MEMBERS;
-use thalweg_core::units::parse_duration;
+use thalweg_group_rules::heartbeat::MAX_MEMBERS;
+use thalweg_types::units::parse_duration;
 
 /// Limits and timeouts of consumer groups.
 #[derive(Debug, Clone, Copy, Args)]

@@ -2,7 +2,7 @@
 //! settings file. Each flag also has an environment variable; the flag wins. If a flag can be repeated, its
 //! variable holds one value only.
 //!
-//! This code runs only once, so even a release build does not optimise it (ADR 24).
+//! This code runs only once, so even a release build does not optimise it (design/build.md).
 #![forbid(unsafe_code)]
 #![allow(missing_docs, reason = "clap prints doc comments as help, so only help texts have them")]
 

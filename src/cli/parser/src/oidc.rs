@@ -4,8 +4,8 @@ use clap::Args;
 use std::path::PathBuf;
 use std::time::Duration;
 use thalweg_cli_common::error::CliError;
-use thalweg_core::units::parse_duration;
 use thalweg_oidc::{Provider, ProviderConfig, Providers};
+use thalweg_types::units::parse_duration;
 
 /// Flags for OpenID Connect.
 #[derive(Debug, Args)]

@@ -4,7 +4,7 @@ use super::ServerArgs;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
 use std::time::Duration;
-use thalweg_core::units::parse_duration;
+use thalweg_types::units::parse_duration;
 
 /// `thalweg operator` runs an operator; `thalweg operator crds` prints the definitions of its resources.
 #[derive(Debug, Args)]

@@ -19,9 +19,9 @@ use thalweg_cli_args::BrokerCommand;
 use thalweg_cli_common::global::OutputFormat;
 use thalweg_controller as controller;
 use thalweg_controller::Voter;
-use thalweg_core::TopicName;
-use thalweg_core::units::{parse_bytes, parse_duration, parse_size};
 use thalweg_runtime::config::HostPort;
+use thalweg_types::TopicName;
+use thalweg_types::units::{parse_bytes, parse_duration, parse_size};
 
 /// The commands that read a settings file.
 pub const WITH_SETTINGS_FILE: [&str; 5] = ["dev", "controller", "broker", "coordinator", "operator"];
@@ -56,8 +56,8 @@ pub struct ServerArgs {
     /// of --tls-cert-file. Health probes of Kubernetes cannot use TLS: permissive accepts them too
     #[arg(long, env = "THALWEG_METRICS_TLS", value_enum, value_name = "off|permissive|required", default_value_t = TlsMode::Off)]
     pub metrics_tls: TlsMode,
-    /// Names that make a certificate a server's: host names, *.DOMAIN, IP addresses or SPIFFE ids. Set it if the CA
-    /// also signs the certificates of others [default: the names in the own certificate]
+    /// Names that make a certificate a server's: host names, *.DOMAIN, IP addresses or SPIFFE ids. Must be set
+    /// unless the servers' certificates are from `thalweg cert` or have the same SPIFFE id
     #[arg(long, env = "THALWEG_TLS_SERVER_NAMES", value_name = "NAME,...", value_delimiter = ',')]
     pub tls_server_names: Vec<String>,
     /// File with further CAs that sign the certificates of clients. What they sign never counts as a server's
@@ -258,14 +258,15 @@ pub struct ControllerArgs {
     #[arg(long, env = "THALWEG_OFFSETS_TOPIC_PARTITIONS", value_name = "N", default_value_t = controller::OFFSETS_TOPIC_PARTITIONS, value_parser = clap::value_parser!(i32).range(1..=10_000))]
     pub offsets_topic_partitions: i32,
     /// Replication factor of __consumer_offsets. The topic is created when this number of brokers is
-    /// available
+    /// available. With three or more brokers it gets at least three replicas, unless --auto-balance is false
     #[arg(long, env = "THALWEG_OFFSETS_TOPIC_REPLICATION_FACTOR", value_name = "R", default_value_t = controller::OFFSETS_TOPIC_REPLICATION_FACTOR, value_parser = clap::value_parser!(i32).range(1..=1_000))]
     pub offsets_topic_replication_factor: i32,
     /// Number of partitions of __transaction_state, the topic that stores transactions. Used when the topic
     /// is created: when the first transactional id is used
     #[arg(long, env = "THALWEG_TRANSACTIONS_TOPIC_PARTITIONS", value_name = "N", default_value_t = controller::TRANSACTIONS_TOPIC_PARTITIONS, value_parser = clap::value_parser!(i32).range(1..=10_000))]
     pub transactions_topic_partitions: i32,
-    /// Replication factor of __transaction_state. Transactions need this number of brokers
+    /// Replication factor of __transaction_state. Transactions need this number of brokers.
+    /// With three or more brokers it gets at least three replicas, unless --auto-balance is false
     #[arg(long, env = "THALWEG_TRANSACTIONS_TOPIC_REPLICATION_FACTOR", value_name = "R", default_value_t = controller::TRANSACTIONS_TOPIC_REPLICATION_FACTOR, value_parser = clap::value_parser!(i32).range(1..=1_000))]
     pub transactions_topic_replication_factor: i32,
     /// How often leadership is moved back to the preferred replicas. 0s: never
@@ -275,7 +276,7 @@ pub struct ControllerArgs {
     /// partitions
     #[arg(long, env = "THALWEG_LEADER_IMBALANCE_PERCENT", value_name = "P", default_value_t = 10, value_parser = clap::value_parser!(u32).range(0..=100))]
     pub leader_imbalance_percent: u32,
-    /// Move replicas to new brokers automatically
+    /// Move replicas and leaders for disk space, racks and an even load. Drains and repairs happen either way
     #[arg(long, env = "THALWEG_AUTO_BALANCE", value_name = "true|false", default_value_t = true, action = clap::ArgAction::Set)]
     pub auto_balance: bool,
     /// Maximum number of partitions that are moved to one broker at the same time
@@ -284,6 +285,18 @@ pub struct ControllerArgs {
     /// Maximum number of partitions that are moved at the same time in the whole cluster
     #[arg(long, env = "THALWEG_MAX_MOVES", value_name = "N", default_value_t = 20)]
     pub max_moves: usize,
+    /// The replicas of a broker that has been dead for this time are rebuilt on other brokers. 0s: never
+    #[arg(long, env = "THALWEG_REPAIR_AFTER", value_name = "TIME", default_value = "15m", value_parser = parse_duration)]
+    pub repair_after: Duration,
+    /// The load must be uneven for this time before replicas move. New and draining brokers need no wait
+    #[arg(long, env = "THALWEG_REBALANCE_AFTER", value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+    pub rebalance_after: Duration,
+    /// How long the balancer keeps replicas where a user has put them, unless a broker is drained, dead or full
+    #[arg(long, env = "THALWEG_MANUAL_ASSIGNMENT_HOLD", value_name = "TIME", default_value = "30m", value_parser = parse_duration)]
+    pub manual_assignment_hold: Duration,
+    /// A move that makes no progress for this time gets another destination
+    #[arg(long, env = "THALWEG_STALLED_MOVE_AFTER", value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+    pub stalled_move_after: Duration,
     /// Interval of the Raft clock. An election starts after 10 to 20 intervals without a leader
     #[arg(long, env = "THALWEG_RAFT_TICK", value_name = "TIME", default_value = "100ms", value_parser = parse_duration)]
     pub raft_tick: Duration,
@@ -301,7 +314,7 @@ pub struct RepairArgs {
 /// The flags of deduplication.
 #[derive(Debug, Clone, Args)]
 pub struct DedupArgs {
-    /// Most message ids that the broker remembers for deduplication, about 100 bytes each. One partition can use
+    /// Most message ids that the broker remembers for deduplication, about 150 bytes each. One partition can use
     /// half of them. Above that, writes with new ids wait until old ones expire
     #[arg(long, env = "THALWEG_MAX_MESSAGE_IDS", value_name = "N", default_value_t = broker::DEFAULT_MAX_MESSAGE_IDS)]
     pub max_message_ids: u64,
@@ -391,8 +404,8 @@ pub struct BrokerArgs {
     /// A follower that has not caught up for this time is removed from the ISR
     #[arg(long, env = "THALWEG_REPLICA_LAG_TIME_MAX", value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
     pub replica_lag_time_max: Duration,
-    /// Maximum bytes per second for copying partitions that are new on this broker or far behind, for example
-    /// 50MiB
+    /// Bytes per second at which this broker copies the backlog of replicas that are new or far behind, on top of
+    /// the live writes. `thalweg cluster balancer throttle` overrides it
     #[arg(long, env = "THALWEG_REPLICATION_THROTTLED_RATE", value_name = "SIZE", default_value = "50MiB", value_parser = parse_size)]
     pub replication_throttled_rate: u64,
     /// Bytes per second of stored records that are checked for damage in the background, for example 1MiB. 0:

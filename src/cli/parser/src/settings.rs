@@ -7,7 +7,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::TLS_FILES;
-use thalweg_cli_common::profiles::Profiles;
+use thalweg_cli_common::profiles;
 use thalweg_runtime::config::ConfigFile;
 
 /// Arguments that a settings file cannot contain.
@@ -63,15 +63,10 @@ fn with_profile(command: Command, args: &[OsString]) -> Result<Command, ParseErr
         "broker" => matches.subcommand().is_some(),
         name => !WITHOUT_PROFILE.contains(&name),
     });
-    let Some(profiles) = Profiles::of_user().filter(|_| is_client) else { return Ok(command) };
-    let Some(name) = matches.get_one::<String>("profile").cloned().or_else(|| profiles.current()) else {
+    if !is_client {
         return Ok(command);
-    };
-    let values = profiles.load(&name).map_err(ParseError::Settings)?;
-    Ok(values.into_iter().fold(command, |command, (flag, value)| {
-        // Clap needs a `'static` default. There is only one profile, so the leak is small.
-        command.mut_arg(flag.replace('-', "_"), |arg| arg.default_value(&*value.leak()))
-    }))
+    }
+    profiles::set_defaults(command, &matches).map_err(ParseError::Settings)
 }
 
 /// Sets the file's values as defaults of the server's flags. Clap then lets the environment and the command

@@ -6,7 +6,7 @@ use std::num::NonZeroU8;
 use std::time::Duration;
 use thalweg_broker::StoreConfig;
 use thalweg_cli_common::error::CliError;
-use thalweg_core::units::{parse_duration, parse_size};
+use thalweg_types::units::{parse_duration, parse_size};
 
 /// Where a broker keeps old records.
 #[derive(Debug, Clone, Args)]

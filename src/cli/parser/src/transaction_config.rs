@@ -4,7 +4,7 @@ use clap::Args;
 use std::time::Duration;
 use thalweg_cli_common::error::CliError;
 use thalweg_coordinator::TransactionConfig;
-use thalweg_core::units::parse_duration;
+use thalweg_types::units::parse_duration;
 
 /// Limits of transactions.
 #[derive(Debug, Clone, Copy, Args)]

@@ -1,15 +1,11 @@
-//! `thalweg bench`: measures a cluster from the client side, and compares it with the limits of the machine.
+//! `thalweg bench`: measures a cluster from the client side.
+//!
+//! This module is public because the benchmarks in tools/load build on it.
 
-mod credential;
-mod fetch;
-mod group;
-mod latency;
-mod limits;
-mod produce;
-mod report;
-mod scale;
-mod suite;
-mod unary;
+pub mod fetch;
+pub mod latency;
+pub mod produce;
+pub mod report;
 
 use thalweg_cli_args::bench::{BenchArgs, BenchCommand, Common, Until};
 use thalweg_cli_common::connect::{connect, refused};
@@ -17,28 +13,27 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::Global;
 use thalweg_cli_common::permissions;
 use thalweg_client::{Client, NewTopic};
-use thalweg_core::access::{Operation, Resource};
+use thalweg_types::access::{Operation, Resource};
 
 /// Runs `thalweg bench`.
-pub async fn run(global: &Global, args: BenchArgs) -> Result<(), CliError> {
-    if thalweg_cli_common::IS_UNOPTIMISED {
-        eprintln!("warning: this build is not optimised, so its figures are too low; build with --release");
-    }
+pub(crate) async fn run(global: &Global, args: BenchArgs) -> Result<(), CliError> {
+    warn_if_unoptimised();
     match args.command {
         BenchCommand::Produce(args) => produce::run(&connect(global).await?, &args).await?.print(global),
         BenchCommand::Fetch(args) => fetch::run(&connect(global).await?, &args).await?.print(global),
         BenchCommand::Latency(args) => latency::run(&connect(global).await?, &args).await?.print(global),
-        BenchCommand::Unary(args) => unary::run(global, &connect(global).await?, &args).await?.print(global),
-        BenchCommand::Group(args) => group::run(global, &args).await,
-        BenchCommand::Transactions(args) => suite::transactions::run(global, &args).await,
-        BenchCommand::Scale(args) => scale::run(global, &args).await,
-        BenchCommand::Limits(args) => limits::run(global, &args),
-        BenchCommand::Suite(args) => suite::run(global, &args).await,
+    }
+}
+
+/// Prints a warning in a build without `--release`.
+pub fn warn_if_unoptimised() {
+    if thalweg_cli_common::IS_UNOPTIMISED {
+        eprintln!("warning: this build is not optimised, so its figures are too low; build with --release");
     }
 }
 
 /// Checks that a benchmark may use a topic or group that it is about to create, and may delete it at the end.
-async fn require_temporary(
+pub async fn require_temporary(
     client: &Client,
     operation: Operation,
     resource: Resource<'_>,

@@ -23,8 +23,8 @@ use thalweg_cli_common::permissions;
 use thalweg_cli_common::signals::{exit_on_second_signal, stop_signal};
 use thalweg_client::Client;
 use thalweg_client::trace::opentelemetry::trace::FutureExt;
-use thalweg_core::access::Operation;
-use thalweg_core::group::OFFSETS_TOPIC;
+use thalweg_types::access::Operation;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
 
 /// Runs `thalweg consume`.
 pub async fn run(global: &Global, args: ConsumeArgs) -> Result<(), CliError> {

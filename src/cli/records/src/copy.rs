@@ -3,6 +3,8 @@
 use crate::consume::{CHECK_INTERVAL, Ends, print_changes};
 use crate::stalls::FailureWarning;
 use serde_json::json;
+use std::fmt::Display;
+use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use thalweg_cli_args::records::CopyArgs;
@@ -13,13 +15,20 @@ use thalweg_cli_common::leader::change;
 use thalweg_cli_common::output::{print_json, print_line};
 use thalweg_cli_common::permissions;
 use thalweg_cli_common::signals::stop_signal;
+use thalweg_cli_common::time::now;
 use thalweg_client::{
-    Chunk, Client, DeliveryError, Header, Isolation, NewTopic, OffsetReset, Producer, ProducerConfig,
-    ProducerRecord, ReaderConfig, Start, proto,
+    Chunk, Client, Delivery, Header, Isolation, NewTopic, OffsetReset, Producer, ProducerConfig,
+    ProducerRecord, ReaderConfig, Start, message_id, proto,
 };
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::metadata::mirror::REPLACED_BY;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::batch::RecordView;
+use thalweg_types::delay::DUE_HEADER;
+use thalweg_types::message_id::{
+    ID_REUSED, IdFingerprint, STORED_ID_HEADER, fingerprint_header, stored, unnumbered,
+};
+use thalweg_types::partitioner::partition_for_key;
+use thalweg_types::successor::REPLACED_BY;
+use thalweg_types::{ErrorCode, PartitionId};
 
 /// Runs `thalweg topic copy`.
 pub async fn run(global: &Global, args: CopyArgs) -> Result<(), CliError> {
@@ -51,15 +60,26 @@ pub async fn run(global: &Global, args: CopyArgs) -> Result<(), CliError> {
     if !args.follow && !args.without_delayed {
         refuse_delayed_records(&source, &args.from).await?;
     }
-    let (from, to) = prepare_target(&source, &target, &args).await?;
+    let from = describe_source(&source, &args.from).await?;
+    let dedup_window_ms = match args.without_message_ids {
+        true => 0,
+        false => setting(&source, &from, "dedup.window.ms").await?,
+    };
+    if dedup_window_ms > 0 {
+        refuse_deleted_ids(&source, &from).await?;
+        refuse_delayed_ids(&source, &args.from).await?;
+    }
+    let to = prepare_target(&from, &target, &args).await?;
+    let max_message_bytes = setting(&target, &to, "max.message.bytes").await?;
     let mut config = ProducerConfig::default().check_timestamps(false);
-    config.max_request_size = config.max_request_size.max(max_message_bytes(&target, &to).await?);
+    config.max_request_size = config.max_request_size.max(max_message_bytes);
     config.buffer_memory = config.buffer_memory.max(config.max_request_size);
     let producer = target.producer(config).await;
     let copy = Copy {
         producer: producer.map_err(|error| refused(error, Some(&args.to)))?,
         to: args.to.clone(),
         same_partitions: from.partitions.len() == to.partitions.len(),
+        dedup_window_ms,
         copied: Arc::default(),
     };
     let copied = Arc::clone(&copy.copied);
@@ -73,7 +93,7 @@ pub async fn run(global: &Global, args: CopyArgs) -> Result<(), CliError> {
     // Closing sends the last records, which can fail too.
     copy.producer.clone().close().await.map_err(CliError::failed)?;
     if let Some(error) = copy.producer.first_failure() {
-        return Err(not_copied(&error));
+        return Err(not_copied(&error, error.code()));
     }
     let copied = copied.load(Ordering::Relaxed);
     result.map_err(|error| error.with_detail(format_args!(" ({copied} records were copied)")))?;
@@ -100,25 +120,64 @@ async fn refuse_delayed_records(source: &Client, topic: &str) -> Result<(), CliE
         .with_hint("copy them when they are due with --follow, or leave them out with --without-delayed"))
 }
 
-/// Creates the target topic if it does not exist, with the partitions and settings of the source. Returns
-/// the descriptions of the source and of the target.
+/// Fails if the topic remembers the message ids of deleted records. Only a record can carry an id to the target, which
+/// would store the repeat of a deleted record after the newer records of its key.
+async fn refuse_deleted_ids(source: &Client, topic: &proto::Topic) -> Result<(), CliError> {
+    let admin = source.admin();
+    let name = &topic.name;
+    for partition in &topic.partitions {
+        let start =
+            admin.list_offset(name, PartitionId(partition.partition), proto::OffsetSpec::Earliest, 0).await;
+        if start.map_err(|error| refused(error, Some(name)))?.has_deleted_message_ids {
+            return Err(lacks_ids("deleted", name));
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the topic remembers the message ids of delayed writes. The target checks a delayed write only against
+/// other delayed writes, and the copy of a delivered record is an ordinary write.
+async fn refuse_delayed_ids(source: &Client, topic: &str) -> Result<(), CliError> {
+    let admin = source.admin();
+    let has_ids =
+        change(&admin, admin.has_delayed_message_ids(topic), |error| refused(error, Some(topic))).await?;
+    if has_ids { Err(lacks_ids("delayed", topic)) } else { Ok(()) }
+}
+
+/// The error for the message ids of `kind` records, which cannot be copied.
+fn lacks_ids(kind: &str, topic: &str) -> CliError {
+    let error = CliError::failed(format_args!(
+        "the copy would lack the message ids of {kind} records of {topic}, and would store their repeats"
+    ));
+    error.with_hint(
+        "copy the topic when these ids are older than its dedup.window.ms; or, if no producer will repeat a write at \
+         the target, add --without-message-ids",
+    )
+}
+
+async fn describe_source(source: &Client, topic: &str) -> Result<proto::Topic, CliError> {
+    let described = source.admin().describe_topics(&[topic.to_owned()]).await;
+    let described = described.map_err(|error| refused(error, Some(topic)))?;
+    described.into_iter().next().ok_or_else(|| CliError::failed(format_args!("topic {topic} does not exist")))
+}
+
+/// Creates the target topic if it does not exist, with the partitions and settings of the source. Returns its
+/// description.
 async fn prepare_target(
-    source: &Client,
+    from: &proto::Topic,
     target: &Client,
     args: &CopyArgs,
-) -> Result<(proto::Topic, proto::Topic), CliError> {
-    let described = source.admin().describe_topics(std::slice::from_ref(&args.from)).await;
-    let described = described.map_err(|error| refused(error, Some(&args.from)))?;
-    let Some(from) = described.into_iter().next() else {
-        return Err(CliError::failed(format_args!("topic {} does not exist", args.from)));
-    };
+) -> Result<proto::Topic, CliError> {
     let known = match target.admin().describe_topics(std::slice::from_ref(&args.to)).await {
         Ok(known) => known.into_iter().next(),
         Err(error) if error.code() == Some(ErrorCode::UnknownTopic) => None,
         Err(error) => return Err(refused(error, Some(&args.to))),
     };
     if let Some(to) = known {
-        return Ok((from, to));
+        if !args.append {
+            refuse_records(target, &to).await?;
+        }
+        return Ok(to);
     }
     let topic = NewTopic {
         name: args.to.clone(),
@@ -130,19 +189,38 @@ async fn prepare_target(
     let admin = target.admin();
     let to = change(&admin, admin.create_topic(topic), |error| refused(error, Some(&args.to))).await?;
     to.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
-    Ok((from, to))
+    Ok(to)
+}
+
+/// Fails if the target topic has records, because a repeated copy would write its records twice.
+async fn refuse_records(target: &Client, topic: &proto::Topic) -> Result<(), CliError> {
+    let admin = target.admin();
+    let name = &topic.name;
+    for partition in &topic.partitions {
+        let offset_of = async |at| {
+            let offset = admin.offset_of(name, PartitionId(partition.partition), at).await;
+            offset.map_err(|error| refused(error, Some(name)))
+        };
+        if offset_of(Start::Earliest).await? < offset_of(Start::Latest).await? {
+            let error = CliError::failed(format_args!("the target topic {name} already has records"));
+            return Err(error.with_hint(
+                "to repeat a copy, delete the target topic first; to add to its records, use --append",
+            ));
+        }
+    }
+    Ok(())
 }
 
 async fn cluster_id(client: &Client) -> Result<String, CliError> {
     Ok(client.admin().describe_cluster().await.map_err(|error| refused(error, None))?.cluster_id)
 }
 
-/// The largest batch that the topic accepts. Asking for the topic's settings would need a further permission.
-async fn max_message_bytes(client: &Client, topic: &proto::Topic) -> Result<usize, CliError> {
-    const SETTING: &str = "max.message.bytes";
+/// A numeric setting of the topic. Asking for the topic's settings would need a further permission.
+async fn setting<T: FromStr>(client: &Client, topic: &proto::Topic, name: &str) -> Result<T, CliError> {
     let defaults = client.admin().describe_configs("").await.map_err(|error| refused(error, None))?;
-    let default = defaults.iter().find(|config| config.name == SETTING).map(|config| &config.value);
-    Ok(topic.configs.get(SETTING).or(default).and_then(|limit| limit.parse().ok()).unwrap_or_default())
+    let default = defaults.iter().find(|config| config.name == name).map(|config| &config.value);
+    let value = topic.configs.get(name).or(default).and_then(|value| value.parse().ok());
+    value.ok_or_else(|| CliError::failed(format_args!("the broker does not tell {name} of {}", topic.name)))
 }
 
 async fn copy_records(source: &Client, args: &CopyArgs, copy: &Copy) -> Result<(), CliError> {
@@ -173,6 +251,10 @@ async fn copy_records(source: &Client, args: &CopyArgs, copy: &Copy) -> Result<(
         warning.update(reader.last_failure());
         let Ok(chunk) = chunk else { continue };
         let chunk = chunk.map_err(CliError::failed)?;
+        // Delayed writes can also begin during the copy.
+        if copy.dedup_window_ms > 0 && has_delivered_id(&chunk, &mut scratch)? {
+            refuse_delayed_ids(source, &args.from).await?;
+        }
         copy.chunk(&chunk, &mut scratch).await?;
         if let Some(ends) = &mut ends {
             ends.read(&chunk);
@@ -181,48 +263,126 @@ async fn copy_records(source: &Client, args: &CopyArgs, copy: &Copy) -> Result<(
     Ok(())
 }
 
+/// Whether the chunk has a record that was delayed and has a message id.
+fn has_delivered_id(chunk: &Chunk, scratch: &mut Vec<u8>) -> Result<bool, CliError> {
+    let mut records = chunk.records(scratch);
+    while let Some(record) = records.next_record() {
+        let record = record.map_err(CliError::failed)?;
+        let has_header = |name: &str| record.headers.iter().any(|header| header.key == name.as_bytes());
+        if has_header(DUE_HEADER) && has_header(STORED_ID_HEADER) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 struct Copy {
     producer: Producer,
     to: String,
     same_partitions: bool,
+    /// How long the source remembers a message id. Older ids are not carried over, because a later record
+    /// may have them again.
+    dedup_window_ms: i64,
     copied: Arc<AtomicU64>,
 }
 
 impl Copy {
     async fn chunk(&self, chunk: &Chunk, scratch: &mut Vec<u8>) -> Result<(), CliError> {
         let mut records = chunk.records(scratch);
+        let mut with_ids = Vec::new();
         while let Some(record) = records.next_record() {
             let record = record.map_err(CliError::failed)?;
-            let headers: Vec<Header<'_>> = record.headers.iter().collect();
+            let id = self.message_id_of(&record);
+            let fingerprint = self.fingerprint_of(&record);
+            let mut headers: Vec<Header<'_>> = record.headers.iter().collect();
+            if let Some(id) = id {
+                headers.push(message_id(id));
+                headers.extend(fingerprint.as_deref().map(fingerprint_header));
+            }
             let copied = ProducerRecord {
                 topic: &self.to,
-                partition: self.same_partitions.then_some(chunk.partition.get()),
+                partition: self.partition_of(chunk, &record, id).await?,
                 key: record.key,
                 value: record.value,
                 headers: &headers,
                 timestamp: Some(record.timestamp),
             };
-            let count = Arc::clone(&self.copied);
-            let sent = self.producer.send_with(copied, move |outcome| {
-                if outcome.is_ok() {
-                    count.fetch_add(1, Ordering::Relaxed);
-                }
-            });
-            sent.await.map_err(CliError::failed)?;
-            if let Some(error) = self.producer.first_failure() {
-                return Err(not_copied(&error));
+            if id.is_some() {
+                with_ids.push(
+                    self.producer.send(copied).await.map_err(|error| not_copied(&error, error.code()))?,
+                );
+            } else {
+                let count = Arc::clone(&self.copied);
+                let sent = self.producer.send_with(copied, move |outcome| {
+                    if outcome.is_ok() {
+                        count.fetch_add(1, Ordering::Relaxed);
+                    }
+                });
+                sent.await.map_err(|error| not_copied(&error, error.code()))?;
             }
+            if let Some(error) = self.producer.first_failure() {
+                return Err(not_copied(&error, error.code()));
+            }
+        }
+        self.confirm_stored(with_ids).await
+    }
+
+    /// The record's message id, if the source still remembers it.
+    fn message_id_of<'a>(&self, record: &RecordView<'a>) -> Option<&'a str> {
+        let (id, stored_at) = stored(record)?;
+        // The source's clock may be ahead.
+        let age_ms = now().millis_since(stored_at).max(0);
+        if age_ms < self.dedup_window_ms { str::from_utf8(id).ok() } else { None }
+    }
+
+    /// The text of the fingerprint of a copy.
+    fn fingerprint_of(&self, record: &RecordView<'_>) -> Option<String> {
+        let stored = IdFingerprint::stored(record.headers.iter())?;
+        let copied = if self.same_partitions { stored } else { stored.without_position() };
+        Some(copied.to_string())
+    }
+
+    /// The partition of a copy. `None` if the producer chooses it.
+    async fn partition_of(
+        &self,
+        chunk: &Chunk,
+        record: &RecordView<'_>,
+        id: Option<&str>,
+    ) -> Result<Option<i32>, CliError> {
+        if self.same_partitions {
+            return Ok(Some(chunk.partition.get()));
+        }
+        let (None, Some(id)) = (record.key, id) else { return Ok(None) };
+        // The repeat of a request with several records goes to the partition of the request's id.
+        let count = self.producer.partition_count(&self.to).await.map_err(CliError::failed)?;
+        Ok(Some(partition_for_key(unnumbered(id).as_bytes(), count).get()))
+    }
+
+    /// Waits for records with message ids. Fails if the target has dropped one as a repeat: it also remembers
+    /// the ids of deleted records.
+    async fn confirm_stored(&self, deliveries: Vec<Delivery>) -> Result<(), CliError> {
+        for mut delivery in deliveries {
+            (&mut delivery).await.map_err(|error| not_copied(&error, error.code()))?;
+            if delivery.is_repeat() {
+                let error = CliError::failed(format_args!(
+                    "not all records were copied: {} already knows the message id of one",
+                    self.to
+                ));
+                return Err(error.with_hint("copy to a new topic, or add --without-message-ids"));
+            }
+            self.copied.fetch_add(1, Ordering::Relaxed);
         }
         Ok(())
     }
 }
 
-fn not_copied(error: &DeliveryError) -> CliError {
+fn not_copied(error: impl Display, code: Option<ErrorCode>) -> CliError {
     let failed = CliError::failed(format_args!("not all records were copied: {error}"));
-    match error.code() {
-        Some(ErrorCode::InvalidRecord) => {
-            failed.with_hint("the target validates records; register their schemas in its subjects, or turn its validation off")
-        }
-        _ => failed,
+    if code == Some(ErrorCode::InvalidRecord) {
+        failed.with_hint("the target validates records; register their schemas in its subjects, or turn its validation off")
+    } else if error.to_string().contains(ID_REUSED) {
+        failed.with_hint("copy to a new topic, with --without-message-ids")
+    } else {
+        failed
     }
 }

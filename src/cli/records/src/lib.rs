@@ -1,7 +1,7 @@
-//! The commands that read or write records. A release build optimises them fully (ADR 24).
+//! The commands that read or write records. A release build optimises them fully (design/build.md).
 #![forbid(unsafe_code)]
 
-mod bench;
+pub mod bench;
 mod callers_span;
 mod consume;
 mod copy;

@@ -6,11 +6,11 @@ use std::path::Path;
 use thalweg_cli_args::{LogArgs, LogCommand};
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
-use thalweg_core::batch::{BatchRef, RecordView, TimestampType};
-use thalweg_core::transaction::Outcome;
 use thalweg_json::{bytes_json, record_json};
 use thalweg_log::dump::{self, BatchEntry, Entry, Report, Severity};
 use thalweg_log::storage::OsStorage;
+use thalweg_types::batch::{BatchRef, RecordView, TimestampType};
+use thalweg_types::transaction::Outcome;
 
 /// Maximum size of a decompressed batch, in bytes.
 const MAX_INFLATED: usize = 256 << 20;

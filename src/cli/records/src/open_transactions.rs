@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use thalweg_cli_common::error::CliError;
 use thalweg_client::{Client, Isolation, Start};
-use thalweg_core::{Offset, TopicPartition};
+use thalweg_types::{Offset, TopicPartition};
 use tokio::time::Instant;
 
 /// How long a command waits for open transactions without `--timeout-ms`. By then the servers have aborted an
@@ -57,7 +57,7 @@ impl std::fmt::Display for HeldBack {
 }
 
 /// The end of all records of a partition, committed or not.
-pub async fn high_watermark(client: &Client, at: &TopicPartition) -> Result<Offset, CliError> {
+async fn high_watermark(client: &Client, at: &TopicPartition) -> Result<Offset, CliError> {
     client.admin().offset_of(at.topic.as_str(), at.partition, Start::Latest).await.map_err(CliError::failed)
 }
 
@@ -69,7 +69,8 @@ pub async fn wait_until_ended(
     timeout_ms: Option<u64>,
 ) -> Result<(), CliError> {
     let limit = timeout_ms.map_or(DEFAULT_WAIT, Duration::from_millis);
-    let (mut waiting_since, mut has_noted) = (None, false);
+    let mut waiting_since = None;
+    let mut has_noted = false;
     for (at, end) in ends {
         while let Some(held_back) = HeldBack::before(client, at, *end).await? {
             let waited = waiting_since.get_or_insert_with(Instant::now).elapsed();

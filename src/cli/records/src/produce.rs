@@ -3,6 +3,7 @@
 mod encoder;
 mod files;
 mod input;
+mod message_id;
 mod outcomes;
 mod pieces;
 mod transactions;
@@ -11,7 +12,7 @@ use crate::callers_span::callers_span;
 use encoder::Encoder;
 use indicatif::{ProgressBar, ProgressStyle};
 use input::{Input, InputRecord, LineLocation};
-use outcomes::{Acknowledged, Failure, Printer, Results};
+use outcomes::{Acknowledged, Printer, Results, UndeliveredRecord};
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::io::{self, IsTerminal};
@@ -26,11 +27,13 @@ use thalweg_cli_common::leader::warn_without_leader;
 use thalweg_cli_common::permissions;
 use thalweg_client::trace::opentelemetry::trace::FutureExt;
 use thalweg_client::{
-    Client, Delay, DeliveryError, Header, Offset, Producer, ProducerConfig, Transaction, TransactionError,
+    Acks, Client, Delay, DeliveryError, Header, Offset, Producer, ProducerConfig, Transaction,
+    TransactionError,
 };
-use thalweg_core::ErrorCode;
-use thalweg_core::access::Operation;
-use thalweg_core::partitioner::partition_for_key;
+use thalweg_types::ErrorCode;
+use thalweg_types::access::Operation;
+use thalweg_types::message_id::{ID_REUSED, WRITE_ENDED};
+use thalweg_types::partitioner::partition_for_key;
 use tokio::sync::mpsc;
 
 /// Runs `thalweg produce`.
@@ -70,6 +73,7 @@ async fn produce(global: &Global, args: ProduceArgs) -> Result<(), CliError> {
         printer: (global.output == OutputFormat::Json).then(Printer::start),
     };
     sending.refuse_ignored_delay(&client).await?;
+    let rerun = message_id::check(&args, &client).await?;
     let progress = progress_bar(&args.files);
     let encoder = Encoder::of(&args, client.admin());
     let layout = pieces::layout(&args, encoder.as_ref()).await?;
@@ -82,12 +86,19 @@ async fn produce(global: &Global, args: ProduceArgs) -> Result<(), CliError> {
     if let Some(printer) = sending.printer {
         printer.finish().await?;
     }
-    let written = sent?;
+    let may_have_stored = sending.results.delivered() + sending.results.failed() > 0;
+    let written = sent.map_err(|error| match rerun.filter(|_| may_have_stored) {
+        Some(rerun) => {
+            error.with_detail(format_args!("\nnote: {}", rerun.advice(thalweg_cli_common::time::now())))
+        }
+        None => error,
+    })?;
     if global.output == OutputFormat::Text && io::stderr().is_terminal() {
         eprintln!(
-            "{written} {} {}",
+            "{written} {} {}{}",
             if sending.delay.is_some() { "stored for" } else { "written to" },
-            args.topic
+            args.topic,
+            if args.message_id.is_some() { ", by this run or an earlier one" } else { "" }
         );
     }
     Ok(())
@@ -103,6 +114,7 @@ fn headers(args: &ProduceArgs) -> Vec<Header<'_>> {
 fn delay(args: &ProduceArgs) -> Option<Delay<'_>> {
     let at = args.deliver_at.map(|time| Delay::at(time.resolve(thalweg_cli_common::time::now())));
     let delay = args.delay.map(Delay::after).or(at)?;
+    let delay = if args.replace { delay.replace() } else { delay };
     Some(args.delay_id.as_deref().map_or(delay, |id| delay.id(id)))
 }
 
@@ -135,13 +147,13 @@ impl Target<'_, '_> {
 impl Sending<'_> {
     /// Fails if `--header` names a delay that does not apply. A caller may be unable to read the settings.
     async fn refuse_ignored_delay(&self, client: &Client) -> Result<(), CliError> {
-        let id_header = thalweg_core::delay::ID_HEADER;
+        let id_header = thalweg_types::delay::ID_HEADER;
         if self.delay.is_some() && self.headers.iter().any(|header| header.key == id_header.as_bytes()) {
             let error =
                 CliError::usage(format_args!("{id_header} has no effect with --delay or --deliver-at"));
             return Err(error.with_hint("use --delay-id"));
         }
-        if !thalweg_core::delay::Delay::is_named(self.headers.iter().copied()) {
+        if !thalweg_types::delay::Delay::is_named(self.headers.iter().copied()) {
             return Ok(());
         }
         if self.delay.is_some() {
@@ -164,6 +176,12 @@ impl Sending<'_> {
         config: ProducerConfig,
         input: &mut Input<'_>,
     ) -> Result<String, CliError> {
+        // If a later record overtook a refused one, sending the refused one again would overwrite its key.
+        let mut config = config.stop_after_refusal(true);
+        if config.acks == Acks::Leader {
+            // Without sequences, the broker would store the later batches that are in flight.
+            config.max_in_flight = 1;
+        }
         // An idempotent producer needs an id, for which a broker may have to ask the controllers.
         let limit = config.delivery_timeout;
         let creating = warn_without_leader(client, client.producer(config));
@@ -181,9 +199,14 @@ impl Sending<'_> {
         let sent = self.send_all(&producer, input).await;
         let closed = producer.close().await;
         let delivered = self.results.delivered();
-        if let Some(Failure { error, place }) = self.results.take_failure() {
+        if let Some(UndeliveredRecord { error, place }) = self.results.take_failure() {
             let failed = self.results.failed();
-            let failure = self.failed(at(place.as_ref(), &outcomes::reason(&error)), error.code());
+            let reason = outcomes::reason(&error);
+            let failure = self.failed(at(place.as_ref(), &reason), error.code());
+            if reason.contains(ID_REUSED) {
+                let detail = " (an earlier run may have stored this line and later ones)";
+                return Err(failure.with_detail(detail).with_hint(message_id::CHANGED_INPUT_HINT));
+            }
             return Err(
                 failure.with_detail(format_args!(" ({delivered} records were written, {failed} were not)"))
             );
@@ -203,10 +226,11 @@ impl Sending<'_> {
         expected: Offset,
     ) -> Result<String, CliError> {
         let (mut records, mut bytes, limit) = (Vec::new(), 0, self.args.max_request_size);
-        while let Some(record) = input.next().await? {
+        while let Some(mut record) = input.next().await? {
+            input.assign_position(&mut record, None);
             let headers = record.headers(&self.headers);
             let one = input.to_send(&record, &headers);
-            bytes += thalweg_core::batch::record_size_bound(one.key, one.value, one.headers);
+            bytes += thalweg_types::batch::record_size_bound(one.key, one.value, one.headers);
             if bytes > limit {
                 let error = CliError::failed(format_args!(
                     "a conditional write has at most {limit} bytes; nothing was written"
@@ -238,7 +262,7 @@ impl Sending<'_> {
     async fn send_all(&self, producer: &Producer, input: &mut Input<'_>) -> Result<(), CliError> {
         let target = Target::Producer(producer);
         while let Some(record) = input.next().await? {
-            if !self.send(&target, input, &record).await? {
+            if !self.send(&target, input, record).await? {
                 break;
             }
         }
@@ -249,8 +273,8 @@ impl Sending<'_> {
     async fn send(
         &self,
         target: &Target<'_, '_>,
-        input: &Input<'_>,
-        record: &InputRecord,
+        input: &mut Input<'_>,
+        mut record: InputRecord,
     ) -> Result<bool, CliError> {
         let ticket = match &self.printer {
             Some(printer) => match printer.ticket().await {
@@ -269,17 +293,12 @@ impl Sending<'_> {
             );
             drop(open);
         };
+        let partition = self.partition_of_numbered(target, input, &record).await?;
+        input.assign_position(&mut record, partition);
         let headers = record.headers(&self.headers);
-        let mut to_send = input.to_send(record, &headers);
-        // Records without a key stay together, in the partition that an HTTP write with this id chooses too.
-        if let Some(id) = &self.args.message_id
-            && record.has_numbered_id()
-            && to_send.key.is_none()
-            && to_send.partition.is_none()
-        {
-            let count = target.partition_count(&self.args.topic).await;
-            let count = count.map_err(|error| self.failed(&error, error.code()))?;
-            to_send.partition = Some(partition_for_key(id.as_bytes(), count).get());
+        let mut to_send = input.to_send(&record, &headers);
+        if to_send.key.is_none() {
+            to_send.partition = to_send.partition.or(partition);
         }
         let sent = match (target, self.delay) {
             (Target::Producer(producer), None) => producer
@@ -315,9 +334,30 @@ impl Sending<'_> {
         }
     }
 
+    /// The partition of a record that has its id from `--message-id`. Those without a key stay together, in the
+    /// partition that an HTTP write with this id chooses too.
+    async fn partition_of_numbered(
+        &self,
+        target: &Target<'_, '_>,
+        input: &Input<'_>,
+        record: &InputRecord,
+    ) -> Result<Option<i32>, CliError> {
+        let (Some(id), true) = (&self.args.message_id, record.has_numbered_id()) else { return Ok(None) };
+        let to_send = input.to_send(record, &[]);
+        if to_send.partition.is_some() {
+            return Ok(to_send.partition);
+        }
+        let count = target.partition_count(&self.args.topic).await;
+        let count = count.map_err(|error| self.failed(&error, error.code()))?;
+        Ok(Some(partition_for_key(to_send.key.unwrap_or(id.as_bytes()), count).get()))
+    }
+
     /// Makes an error with the hint for its code.
     fn failed(&self, message: impl Display, code: Option<ErrorCode>) -> CliError {
-        let error = CliError::failed(message);
+        let error = CliError::failed(&message);
+        if message.to_string().contains(WRITE_ENDED) {
+            return error.with_hint("run the command with another --message-id");
+        }
         match code.and_then(|code| CliError::hint_for(code, Some(&self.args.topic))) {
             Some(hint) => error.with_hint(hint),
             None => error,

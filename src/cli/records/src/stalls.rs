@@ -6,7 +6,7 @@ use std::time::Duration;
 use thalweg_cli_common::error::CliError;
 use thalweg_client::Client;
 use thalweg_client::proto::OffsetSpec;
-use thalweg_core::{Offset, TopicPartition};
+use thalweg_types::{Offset, TopicPartition};
 use tokio::time::Instant;
 
 /// A failure must last for this time before a warning is printed.

@@ -48,6 +48,12 @@ pub(super) struct Process {
     telemetry: Telemetry,
 }
 
+/// The server names of a process that shows its certificate only on the metrics port. That port gives no rights to
+/// servers, so the user need not list them.
+fn names_for_metrics_only() -> Vec<String> {
+    vec!["*".to_owned()]
+}
+
 impl Process {
     /// Sets up logging, telemetry, the limit of open files and signal handling. `service` is the server's
     /// name in exported telemetry, such as `thalweg-broker`. Only brokers have `access`.
@@ -80,7 +86,7 @@ impl Process {
             .map_err(|error| CliError::failed(format_args!("signals cannot be watched: {error}")))?;
         metrics.add_process(Arc::new(ProcessSource { version: env!("CARGO_PKG_VERSION") }));
         rustix::process::umask(rustix::fs::Mode::from_raw_mode(args.umask.into()));
-        let tls_options = ServerOptions {
+        let mut tls_options = ServerOptions {
             server_names: args
                 .tls_server_names
                 .iter()
@@ -98,6 +104,9 @@ impl Process {
             return Err(CliError::usage(
                 "--tls-client-ca-file and --tls-public-cert-file need --tls required or permissive",
             ));
+        }
+        if args.tls_mode() == TlsMode::Off {
+            tls_options.server_names = names_for_metrics_only();
         }
         let encrypts_ops = args.metrics_listen.is_some() && args.metrics_tls != TlsMode::Off;
         let certificates =

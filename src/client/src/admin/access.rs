@@ -6,7 +6,7 @@ use crate::proto::access_service_client::AccessServiceClient;
 use crate::trace::Traced;
 use crate::{ClientError, proto};
 use std::time::Duration;
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 
 /// Makes a call of the access service at any broker.
 macro_rules! call {

@@ -6,8 +6,8 @@ use crate::proto::backup_service_client::BackupServiceClient;
 use crate::trace::Traced;
 use crate::{ClientError, proto};
 use std::time::Duration;
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
 use tokio::time::Instant;
 use tonic::{Response, Status};
 

@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_proto::ApiError;
 use tonic::{Response, Status};
 
 /// Time limit for one broker in [`Admin::describe_brokers`].
@@ -82,9 +83,27 @@ impl Admin {
         }
     }
 
+    /// Asks a broker for the data that it has set aside. A drain does not move that data, so it is lost with the
+    /// broker. Returns `None` if the broker is fenced or unknown. Unlike the problems in
+    /// [`describe_cluster`](Self::describe_cluster), this fails if a running broker does not answer.
+    pub async fn set_aside_on_broker(&self, broker: i32) -> Result<Option<Vec<proto::Problem>>, ClientError> {
+        let answer = self.client.call(|channel| async move {
+            let request = proto::DescribeUsageRequest { topics: Vec::new(), include_brokers: true };
+            let brokers = cluster(channel).describe_usage(request).await?.into_inner().brokers;
+            let usage = brokers.into_iter().find(|usage| usage.broker_id == broker).unwrap_or_default();
+            match usage.error {
+                Some(error) => Err(ApiError::from_proto(&error).to_status()),
+                None => Ok(Response::new(usage.broker)),
+            }
+        });
+        let Some(described) = answer.await? else { return Ok(None) };
+        let problems = described.problems.into_iter();
+        Ok(Some(problems.filter(|problem| problem.kind() == proto::ProblemKind::DataSetAside).collect()))
+    }
+
     /// Starts to move all replicas off a broker. With `cancel`, the broker may get replicas again. Returns
-    /// how many replicas the broker still holds: at 0, stop the broker and call
-    /// [`unregister_broker`](Self::unregister_broker).
+    /// how many replicas the broker still holds: at 0, check [`set_aside_on_broker`](Self::set_aside_on_broker),
+    /// stop the broker, and call [`unregister_broker`](Self::unregister_broker).
     pub async fn drain_broker(&self, broker: i32, cancel: bool) -> Result<u32, ClientError> {
         let request = proto::DrainBrokerRequest { broker_id: broker, cancel };
         let answer = self.client.call(|channel| async move { admin(channel).drain_broker(request).await });

@@ -5,20 +5,28 @@ use crate::client::MAX_CONTROL_MESSAGE;
 use crate::proto::delay_service_client::DelayServiceClient;
 use crate::proto::reschedule_delayed_records_request::Due as NewDue;
 use crate::{ClientError, Delay, proto};
-use thalweg_core::delay::Due;
 use thalweg_proto::ApiError;
+use thalweg_types::delay::Due;
 
 impl Admin {
     /// Counts the delayed records of a topic. With `None`: of each topic that has any.
     pub async fn describe_delays(&self, topic: Option<&str>) -> Result<Vec<proto::TopicDelays>, ClientError> {
-        let request = &proto::DescribeDelaysRequest { topic: topic.unwrap_or_default().to_owned() };
+        Ok(self.delays_of(topic.unwrap_or_default()).await?.topics)
+    }
+
+    /// Whether a topic still remembers the message id of a delayed write. Its record may be waiting, delivered or
+    /// cancelled.
+    pub async fn has_delayed_message_ids(&self, topic: &str) -> Result<bool, ClientError> {
+        Ok(self.delays_of(topic).await?.has_message_ids)
+    }
+
+    async fn delays_of(&self, topic: &str) -> Result<proto::DescribeDelaysResponse, ClientError> {
+        let request = &proto::DescribeDelaysRequest { topic: topic.to_owned() };
         let delays =
             |channel| DelayServiceClient::new(channel).max_decoding_message_size(MAX_CONTROL_MESSAGE);
-        Ok(self
-            .client
+        self.client
             .call(|channel| async move { delays(channel).describe_delays(request.clone()).await })
-            .await?
-            .topics)
+            .await
     }
 
     /// Lists one page of the records that wait for a topic, the next one first.
@@ -33,8 +41,11 @@ impl Admin {
             .await
     }
 
-    /// Cancels all delayed records of a topic that have one of these ids. If an attempt fails and is repeated, the answer
-    /// does not count what that attempt has cancelled.
+    /// Cancels all delayed records of a topic that have one of these ids.
+    ///
+    /// Fails with `RECORD_NOT_PENDING` if an id matches no waiting record, or the delivery of a record has begun. The
+    /// other records are then cancelled. If an attempt gets no answer and is repeated, the records that it has
+    /// cancelled no longer wait, so they cause this error too.
     ///
     /// The call first waits for the records that this client's producers have sent to the topic.
     pub async fn cancel_delayed(
@@ -43,15 +54,15 @@ impl Admin {
         ids: impl IntoIterator<Item = impl Into<String>>,
     ) -> Result<proto::CancelDelayedRecordsResponse, ClientError> {
         let ids = ids.into_iter().map(Into::into).collect();
-        self.cancel_delayed_records(&proto::CancelDelayedRecordsRequest {
-            topic: topic.to_owned(),
-            ids,
-            ..Default::default()
-        })
-        .await
+        let request =
+            proto::CancelDelayedRecordsRequest { topic: topic.to_owned(), ids, ..Default::default() };
+        let response = self.cancel_delayed_records(&request).await?;
+        check_pending(response.error.as_ref())?;
+        Ok(response)
     }
 
-    /// Like [`cancel_delayed`](Self::cancel_delayed), with all choices of the API.
+    /// Like [`cancel_delayed`](Self::cancel_delayed), with all choices of the API. `RECORD_NOT_PENDING` is in the
+    /// response's `error`, which you must check.
     pub async fn cancel_delayed_records(
         &self,
         request: &proto::CancelDelayedRecordsRequest,
@@ -65,7 +76,8 @@ impl Admin {
     }
 
     /// Gives a new time to all delayed records of a topic that have one of these ids. Each record is still
-    /// delivered once. The records keep their ids, so `to` must have none.
+    /// delivered once. The records keep their ids, so `to` must have none. Fails with `RECORD_NOT_PENDING` as
+    /// [`cancel_delayed`](Self::cancel_delayed) does.
     ///
     /// The call first waits for the records that this client's producers have sent to the topic.
     pub async fn reschedule_delayed(
@@ -88,10 +100,13 @@ impl Admin {
             partition: None,
             due: Some(due),
         };
-        self.reschedule_delayed_records(&request).await
+        let response = self.reschedule_delayed_records(&request).await?;
+        check_pending(response.error.as_ref())?;
+        Ok(response)
     }
 
-    /// Like [`reschedule_delayed`](Self::reschedule_delayed), with all choices of the API.
+    /// Like [`reschedule_delayed`](Self::reschedule_delayed), with all choices of the API. `RECORD_NOT_PENDING`
+    /// is in the response's `error`, which you must check.
     pub async fn reschedule_delayed_records(
         &self,
         request: &proto::RescheduleDelayedRecordsRequest,
@@ -103,4 +118,8 @@ impl Admin {
             })
             .await
     }
+}
+
+fn check_pending(error: Option<&proto::Error>) -> Result<(), ClientError> {
+    error.map_or(Ok(()), |error| Err(ApiError::from_proto(error).into()))
 }

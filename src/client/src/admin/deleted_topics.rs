@@ -2,7 +2,7 @@
 
 use super::{Admin, admin};
 use crate::{ClientError, proto};
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 
 impl Admin {
     /// Lists the topics that can be undeleted, in the order of their deletion.

@@ -7,8 +7,8 @@ use crate::proto::group_service_client::GroupServiceClient;
 use crate::trace::Traced;
 use crate::{ClientError, CommitError, proto};
 use std::collections::BTreeMap;
-use thalweg_core::TopicPartition;
 use thalweg_proto::ApiError;
+use thalweg_types::TopicPartition;
 
 impl Admin {
     /// Lists the groups of the cluster, sorted by id. With `states`, only groups in one of these states; an
@@ -80,6 +80,21 @@ impl Admin {
             (Some(group), None) => Ok(group),
             (None, None) => Err(ClientError::Protocol("a group has neither a description nor an error")),
         }
+    }
+
+    /// Lets a group without members skip the records that fail a filter, and creates the group if necessary. An empty
+    /// filter lets all records pass. Returns the committed offsets, from which the filter applies.
+    ///
+    /// A group with a filter refuses a [`Consumer`](crate::Consumer), which fetches whole batches.
+    pub async fn set_group_filter(
+        &self,
+        id: &str,
+        filter: &str,
+    ) -> Result<Vec<proto::CommittedOffset>, ClientError> {
+        let request =
+            &proto::ConfigureGroupRequest { group_id: id.to_owned(), filter: Some(filter.to_owned()) };
+        let configure = |channel| async move { groups(channel).configure_group(request.clone()).await };
+        Ok(self.client.call(configure).await?.offsets)
     }
 
     /// Deletes 1 to 1,000 groups with their committed offsets. Returns one result for each id, in the order

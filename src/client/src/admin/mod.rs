@@ -11,6 +11,7 @@ mod offsets;
 mod placement;
 mod queue_pause;
 mod queues;
+mod replicas;
 mod schemas;
 mod topics;
 mod transactions;
@@ -113,5 +114,5 @@ fn only<T>(results: Vec<T>, split: impl FnOnce(T) -> Option<proto::Error>) -> Re
     }
 }
 
-/// The error for a page that does not follow the previous one. A broker of an older version knows no pages.
+/// The error for a page that does not follow the previous one. Reading on would never end.
 const REPEATED_PAGE: ClientError = ClientError::Protocol("a broker has repeated a page of a list");

@@ -7,11 +7,15 @@ use crate::{Client, ClientError, Isolation, Start, proto};
 use bytes::Bytes;
 use std::future::Future;
 use std::ops::Range;
-use thalweg_core::backoff::Backoff;
-use thalweg_core::units::check_epoch_millis;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId};
+use std::time::Duration;
 use thalweg_proto::ApiError;
+use thalweg_types::backoff::Backoff;
+use thalweg_types::units::check_epoch_millis;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId};
 use tokio::time::Instant;
+
+/// How often to check whether acknowledged records are replicated.
+const REPLICATION_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The offsets and the size of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,12 +33,12 @@ pub struct PartitionOffsets {
 }
 
 impl Admin {
-    /// Returns the offsets and sizes of partitions, at most 10,000 in one call. Partitions that cannot be
-    /// read at the moment are left out.
+    /// Returns the offsets and sizes of partitions, at most 10,000 in one call. Fails if one of the partitions
+    /// cannot be read.
     ///
     /// ```no_run
     /// # async fn example(client: thalweg_client::Client) -> Result<(), thalweg_client::ClientError> {
-    /// use thalweg_core::PartitionId;
+    /// use thalweg_types::PartitionId;
     ///
     /// for found in client.admin().partition_offsets(&[("orders".to_owned(), PartitionId(0))]).await? {
     ///     println!("{}-{}: {} to {}", found.topic, found.partition, found.log_start, found.high_watermark);
@@ -46,6 +50,15 @@ impl Admin {
         &self,
         partitions: &[(String, PartitionId)],
     ) -> Result<Vec<PartitionOffsets>, ClientError> {
+        self.partition_offset_results(partitions).await?.into_iter().collect()
+    }
+
+    /// Like [`partition_offsets`](Self::partition_offsets), but each partition succeeds or fails on its own. The
+    /// results are in the order of `partitions`.
+    pub async fn partition_offset_results(
+        &self,
+        partitions: &[(String, PartitionId)],
+    ) -> Result<Vec<Result<PartitionOffsets, ClientError>>, ClientError> {
         if partitions.is_empty() {
             return Ok(Vec::new());
         }
@@ -69,16 +82,62 @@ impl Admin {
                 async move { service.list_offsets(request).await }
             })
             .await?;
-        let found = answer.results.into_iter().filter(|result| result.error.is_none());
-        Ok(found
-            .map(|result| PartitionOffsets {
+        let offsets = |result: proto::ListOffsetsResult| match &result.error {
+            Some(error) => Err(ApiError::from_proto(error).into()),
+            None => Ok(PartitionOffsets {
                 topic: result.topic,
                 partition: PartitionId(result.partition),
                 log_start: Offset(result.log_start_offset.unwrap_or(0)),
                 high_watermark: Offset(result.offset),
                 log_bytes: result.log_bytes.and_then(|bytes| u64::try_from(bytes).ok()),
-            })
-            .collect())
+            }),
+        };
+        Ok(answer.results.into_iter().map(offsets).collect())
+    }
+
+    /// Returns the offset after the last record that was acknowledged before this call, committed or not.
+    ///
+    /// Records that were written with [`Acks::Leader`](crate::Acks::Leader) can be read only when they are replicated.
+    /// The call waits for that, and fails with `OFFSET_NOT_AVAILABLE` after `limit`.
+    pub async fn acknowledged_end(
+        &self,
+        topic: &str,
+        partition: PartitionId,
+        limit: Duration,
+    ) -> Result<Offset, ClientError> {
+        let begun = Instant::now();
+        let mut end = i64::MAX;
+        loop {
+            let latest = self.list_offset(topic, partition, proto::OffsetSpec::Latest, 0).await?;
+            // A new leader may lack the records that only the previous one had.
+            end = end.min(latest.acknowledged_end_offset.unwrap_or(latest.offset));
+            if latest.offset >= end {
+                return Ok(Offset(end));
+            }
+            if begun.elapsed() >= limit {
+                let message = format!(
+                    "records of {topic}-{partition} that were written with acks=1 are not replicated yet; retry"
+                );
+                return Err(ApiError::new(ErrorCode::OffsetNotAvailable, message).into());
+            }
+            tokio::time::sleep(REPLICATION_CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Fails with `OFFSET_OUT_OF_RANGE` if the offset is beyond the end of the partition.
+    pub(crate) async fn check_not_beyond_end(
+        &self,
+        topic: &str,
+        partition: PartitionId,
+        offset: Offset,
+    ) -> Result<(), ClientError> {
+        let latest = self.list_offset(topic, partition, proto::OffsetSpec::Latest, 0).await?;
+        let end = Offset(latest.acknowledged_end_offset.unwrap_or(latest.offset));
+        if offset > end {
+            let message = format!("offset {offset} is out of range: {topic}-{partition} ends at {end}");
+            return Err(ApiError::new(ErrorCode::OffsetOutOfRange, message).into());
+        }
+        Ok(())
     }
 
     /// Returns the offset of a position among all records, committed or not. [`Start::Latest`] gives the high

@@ -1,9 +1,9 @@
-//! Leader elections and replica reassignments.
+//! Leader elections, replica reassignments and the balancer.
 
 use super::{Admin, admin};
 use crate::{ClientError, proto};
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
 
 impl Admin {
     /// Elects the preferred replica of each partition as its leader, if that replica is in sync. An empty
@@ -40,7 +40,7 @@ impl Admin {
         &self,
         reassignments: Vec<proto::PartitionReassignment>,
     ) -> Result<Vec<(proto::TopicPartition, ApiError)>, ClientError> {
-        let request = proto::ReassignPartitionsRequest { reassignments, validate_only: false };
+        let request = proto::ReassignPartitionsRequest { reassignments, ..Default::default() };
         let reassign = |channel| {
             let request = request.clone();
             async move { admin(channel).reassign_partitions(request).await }
@@ -87,5 +87,32 @@ impl Admin {
             let Some(last) = all.last().filter(|_| page.truncated) else { return Ok(all) };
             (request.after_topic, request.after_partition) = (last.topic.clone(), last.partition);
         }
+    }
+
+    /// Describes the balancer: its state, its moves with their reasons, and each broker's disk use and traffic.
+    /// With `dry_run`, the response also has the moves that the balancer would make.
+    pub async fn describe_balancer(
+        &self,
+        request: proto::DescribeBalancerRequest,
+    ) -> Result<proto::DescribeBalancerResponse, ClientError> {
+        self.client.call(|channel| async move { admin(channel).describe_balancer(request).await }).await
+    }
+
+    /// Pauses or resumes the balancer, or changes the rate at which replicas copy their backlog. Returns the
+    /// settings after the change.
+    ///
+    /// ```no_run
+    /// # async fn example(admin: thalweg_client::Admin) -> Result<(), thalweg_client::ClientError> {
+    /// use thalweg_client::proto::AlterBalancerRequest;
+    ///
+    /// admin.alter_balancer(AlterBalancerRequest { paused: Some(true), ..Default::default() }).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn alter_balancer(
+        &self,
+        request: proto::AlterBalancerRequest,
+    ) -> Result<proto::AlterBalancerResponse, ClientError> {
+        self.client.call(|channel| async move { admin(channel).alter_balancer(request).await }).await
     }
 }

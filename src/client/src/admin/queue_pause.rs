@@ -2,7 +2,7 @@
 
 use super::Admin;
 use crate::ClientError;
-use thalweg_core::queue::settings::PAUSED;
+use thalweg_types::queue::settings::PAUSED;
 
 impl Admin {
     /// Stops the deliveries of a queue. Its workers stay connected, and can finish their jobs. Fails with

@@ -7,6 +7,7 @@ use crate::proto::group_service_client::GroupServiceClient;
 use crate::proto::queue_service_client::QueueServiceClient;
 use crate::trace::Traced;
 use crate::{ClientError, proto};
+use thalweg_types::queue::settings::FILTER;
 
 fn queues(channel: Traced) -> QueueServiceClient<Traced> {
     QueueServiceClient::new(channel).max_decoding_message_size(MAX_CONTROL_MESSAGE)
@@ -29,13 +30,30 @@ impl Admin {
     /// Describes a queue: its settings, its workers, and the records in each state. Fails with `UNKNOWN_GROUP` if it
     /// does not exist.
     pub async fn describe_queue(&self, id: &str) -> Result<proto::DescribeQueueResponse, ClientError> {
-        let request = &proto::DescribeQueueRequest { group_id: id.to_owned(), settings_only: false };
+        let request = &proto::DescribeQueueRequest { group_id: id.to_owned(), ..Default::default() };
+        self.client.call(|channel| async move { queues(channel).describe_queue(request.clone()).await }).await
+    }
+
+    /// Like [`Admin::describe_queue`], with the largest tenants of a fair queue. The server reads one record of each.
+    pub async fn describe_queue_with_tenants(
+        &self,
+        id: &str,
+    ) -> Result<proto::DescribeQueueResponse, ClientError> {
+        let request = &proto::DescribeQueueRequest {
+            group_id: id.to_owned(),
+            settings_only: false,
+            with_tenants: true,
+        };
         self.client.call(|channel| async move { queues(channel).describe_queue(request.clone()).await }).await
     }
 
     /// Returns all settings of a queue. The permission `describe-configs` on its group is enough.
     pub async fn describe_queue_settings(&self, id: &str) -> Result<Vec<proto::QueueSetting>, ClientError> {
-        let request = &proto::DescribeQueueRequest { group_id: id.to_owned(), settings_only: true };
+        let request = &proto::DescribeQueueRequest {
+            group_id: id.to_owned(),
+            settings_only: true,
+            ..Default::default()
+        };
         let describe = |channel| async move { queues(channel).describe_queue(request.clone()).await };
         Ok(self.client.call(describe).await?.settings)
     }
@@ -66,13 +84,32 @@ impl Admin {
             validate_only: false,
             topics: topics.to_vec(),
         };
-        let configure = |channel| async move { queues(channel).configure_queue(request.clone()).await };
-        let response = self.client.call(configure).await?;
-        if response.topics != topics {
-            let message = "the queue is configured, but the broker is too old to add its topics; upgrade it";
-            return Err(thalweg_proto::ApiError::new(thalweg_core::ErrorCode::Unsupported, message).into());
-        }
-        Ok(response.settings)
+        Ok(self.configure_queue_in_detail(request).await?.settings)
+    }
+
+    /// Like [`Admin::configure_queue`], with the whole request and response.
+    pub async fn configure_queue_in_detail(
+        &self,
+        request: &proto::ConfigureQueueRequest,
+    ) -> Result<proto::ConfigureQueueResponse, ClientError> {
+        self.client
+            .call(|channel| async move { queues(channel).configure_queue(request.clone()).await })
+            .await
+    }
+
+    /// Lets a queue skip the records that fail a filter, and creates the queue if necessary. An empty filter lets all
+    /// records pass. Returns the offsets from which the filter applies. In other partitions, it applies to all records.
+    pub async fn set_queue_filter(
+        &self,
+        id: &str,
+        filter: &str,
+    ) -> Result<Vec<proto::QueueFilterStart>, ClientError> {
+        let request = proto::ConfigureQueueRequest {
+            group_id: id.to_owned(),
+            set: [(FILTER.to_owned(), filter.to_owned())].into(),
+            ..Default::default()
+        };
+        Ok(self.configure_queue_in_detail(&request).await?.filter_starts)
     }
 
     /// Lists one page of the dead records that a queue remembers.
@@ -115,8 +152,8 @@ impl Admin {
             .await
     }
 
-    /// Writes the letters of records that are still dead to their topics again, where all groups read them.
-    /// Other queues skip the copies, except in compacted topics.
+    /// Writes the letters of records that are still dead to their topics again.
+    /// Only this queue gets the copies. All other readers skip them.
     /// Returns the sum of all steps, with the refused letters. After an error, call it again for the rest.
     pub async fn redrive_dead_letters(
         &self,

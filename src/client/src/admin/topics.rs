@@ -3,9 +3,9 @@
 use super::{Admin, NewTopic, admin, only};
 use crate::{ClientError, proto};
 use std::collections::BTreeMap;
-use thalweg_core::ErrorCode;
-use thalweg_core::partitioner::PARTITION_COUNT_LEASE;
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
+use thalweg_types::partitioner::PARTITION_COUNT_LEASE;
 
 impl Admin {
     /// Creates a topic and returns its description.
@@ -15,17 +15,8 @@ impl Admin {
             let request = request.clone();
             async move { admin(channel).create_topics(request).await }
         };
-        let answer = match self.client.change(self.client.config().request_timeout, create).await {
-            (Ok(answer), _) => answer,
-            // This cluster is too old to know `request_id`.
-            (Err(error), true) if error.code() == Some(ErrorCode::TopicAlreadyExists) => {
-                let found = self.describe_topics(std::slice::from_ref(&request.topics[0].name)).await;
-                let found = found.ok().and_then(|found| found.into_iter().next());
-                return found.filter(|found| matches_request(found, &request.topics[0])).ok_or(error);
-            }
-            (Err(error), _) => return Err(error),
-        };
-        let result = answer.results.into_iter().next();
+        let (answer, _) = self.client.change(self.client.config().request_timeout, create).await;
+        let result = answer?.results.into_iter().next();
         created(result.ok_or(ClientError::Protocol("an answer has no result"))?)
     }
 
@@ -271,12 +262,4 @@ fn created(result: proto::CreateTopicResult) -> Result<proto::Topic, ClientError
         (Some(topic), None) => Ok(topic),
         (None, None) => Err(ClientError::Protocol("a created topic is missing")),
     }
-}
-
-/// Whether the existing topic has the partitions, replicas and settings of the request.
-fn matches_request(found: &proto::Topic, wanted: &proto::NewTopic) -> bool {
-    let partitions = i32::try_from(found.partitions.len()).unwrap_or(i32::MAX);
-    wanted.partitions.is_none_or(|wanted| wanted == partitions)
-        && wanted.replication_factor.is_none_or(|wanted| wanted == found.replication_factor)
-        && wanted.configs == found.configs
 }

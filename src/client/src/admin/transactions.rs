@@ -6,8 +6,8 @@ use crate::proto::transaction_service_client::TransactionServiceClient;
 use crate::trace::Traced;
 use crate::{ClientError, proto};
 use std::time::Duration;
-use thalweg_core::{ErrorCode, PartitionId};
 use thalweg_proto::ApiError;
+use thalweg_types::{ErrorCode, PartitionId};
 
 impl Admin {
     /// Lists the transactional ids of the cluster, sorted by id. With `states`, only ids in one of these

@@ -11,9 +11,9 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::group::MemberEpoch;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
 use thalweg_proto::ApiError;
+use thalweg_types::group::MemberEpoch;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
 use tokio::sync::mpsc;
 
 /// The largest number of commits that wait.

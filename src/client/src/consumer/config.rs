@@ -7,11 +7,11 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::group::member::Timeouts;
-use thalweg_core::group::timeouts::{
+use thalweg_types::group::member::Timeouts;
+use thalweg_types::group::timeouts::{
     DEFAULT_REBALANCE_TIMEOUT, DEFAULT_SESSION_TIMEOUT, REBALANCE_TIMEOUTS, SESSION_TIMEOUTS,
 };
-use thalweg_core::group::{Assignor, GroupId, InstanceId, MemberId};
+use thalweg_types::group::{Assignor, GroupId, InstanceId, MemberId};
 
 /// Settings of a [`Consumer`](super::Consumer). The name of Kafka's setting stands in parentheses.
 ///

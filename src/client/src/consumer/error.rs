@@ -2,10 +2,9 @@
 
 use crate::{ClientError, ConfigError, ReadError};
 use std::time::Duration;
-use thalweg_core::batch::BatchError;
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::{ErrorCode, Offset, TopicPartition};
 use thalweg_proto::ApiError;
+use thalweg_types::batch::BatchError;
+use thalweg_types::{ErrorCode, Offset, Refusal, TopicPartition};
 
 /// Why a call for records failed. The next call continues, unless [`is_fatal`](Self::is_fatal) is true.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -138,7 +137,7 @@ impl CommitError {
             CommitError::NotMember | CommitError::NoGroup => false,
             CommitError::TooMany(_) => true,
             CommitError::Partitions(failures) => {
-                let no = thalweg_core::Retriable::No;
+                let no = thalweg_types::Retriable::No;
                 failures.iter().all(|(_, error)| error.retriable() != no)
             }
             CommitError::Client(error) => error.retriable(),

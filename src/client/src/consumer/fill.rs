@@ -14,9 +14,8 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
-use thalweg_core::group::{MemberEpoch, Position};
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
+use thalweg_types::group::{MemberEpoch, Position};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, Refusal, TopicId, TopicPartition};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 

@@ -13,11 +13,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
-use thalweg_core::group::member::{Event, Loss, Outgoing};
-use thalweg_core::group::state::Partitions;
-use thalweg_core::group::{MemberEpoch, Membership, Subscription};
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::{ErrorCode, TopicId, TopicName, TopicPartition};
+use thalweg_types::group::member::{Event, Loss, Outgoing};
+use thalweg_types::group::{MemberEpoch, Membership, Partitions, Subscription};
+use thalweg_types::{ErrorCode, Refusal, TopicId, TopicName, TopicPartition};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 

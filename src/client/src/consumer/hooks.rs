@@ -1,14 +1,14 @@
 //! Hooks for the application: rebalances, records and commits.
 
 use super::records::ConsumerRecord;
-use thalweg_core::group::Positions;
-use thalweg_core::{LeaderEpoch, Offset, TopicPartition};
+use thalweg_types::group::Positions;
+use thalweg_types::{LeaderEpoch, Offset, TopicPartition};
 
 /// A committed offset, or an offset to commit.
 ///
 /// ```
 /// use thalweg_client::OffsetAndMetadata;
-/// use thalweg_core::Offset;
+/// use thalweg_types::Offset;
 ///
 /// let mut offset = OffsetAndMetadata::from(Offset(42));
 /// offset.metadata = "import 7".to_owned();
@@ -41,7 +41,7 @@ impl From<Offset> for OffsetAndMetadata {
 ///
 /// ```
 /// use thalweg_client::{ConsumerConfig, Rebalance, RebalanceListener};
-/// use thalweg_core::TopicPartition;
+/// use thalweg_types::TopicPartition;
 ///
 /// struct Log;
 ///

@@ -5,7 +5,7 @@ use super::{Consumer, Mode, Owned};
 use crate::client::{Client, unknown_partition};
 use crate::{ClientError, ConfigError};
 use std::collections::BTreeMap;
-use thalweg_core::{TopicId, TopicName, TopicPartition};
+use thalweg_types::{TopicId, TopicName, TopicPartition};
 
 impl Consumer {
     /// Reads these partitions, and stops reading all others. Partitions that the consumer has already
@@ -21,7 +21,7 @@ impl Consumer {
     /// ```no_run
     /// # async fn example(client: thalweg_client::Client) -> Result<(), Box<dyn std::error::Error>> {
     /// use thalweg_client::{ConsumerConfig, Start};
-    /// use thalweg_core::TopicPartition;
+    /// use thalweg_types::TopicPartition;
     ///
     /// let mut consumer = client.consumer(ConsumerConfig::without_group())?;
     /// let partitions: [TopicPartition; 2] = ["greetings-0".parse()?, "greetings-1".parse()?];

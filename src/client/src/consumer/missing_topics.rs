@@ -4,7 +4,7 @@ use super::heartbeats::Command;
 use crate::Client;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use thalweg_core::{ErrorCode, TopicName};
+use thalweg_types::{ErrorCode, TopicName};
 use tokio::sync::mpsc::WeakUnboundedSender;
 
 /// After this time, the client's cache has the topics that the member reads. They then need no call.

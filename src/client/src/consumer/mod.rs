@@ -59,9 +59,8 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::group::{MemberEpoch, MemberId, Membership, Position, Positions, Subscription};
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::{Offset, TopicId, TopicName, TopicPartition};
+use thalweg_types::group::{MemberEpoch, MemberId, Membership, Position, Positions, Subscription};
+use thalweg_types::{Offset, Refusal, TopicId, TopicName, TopicPartition};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use wire::Identity;
@@ -457,7 +456,7 @@ impl Consumer {
             let consumer = consumer?;
             let next = consumer.next().await;
             let ended = next.as_ref().is_err_and(ConsumerError::is_fatal);
-            Some((next, Some(consumer).filter(|_| !ended)))
+            Some((next, (!ended).then_some(consumer)))
         })
     }
 
@@ -467,7 +466,7 @@ impl Consumer {
             let consumer = consumer?;
             let next = consumer.next_chunk().await;
             let ended = next.as_ref().is_err_and(ConsumerError::is_fatal);
-            Some((next, Some(consumer).filter(|_| !ended)))
+            Some((next, (!ended).then_some(consumer)))
         })
     }
 
@@ -554,13 +553,19 @@ impl Consumer {
         }
     }
 
-    /// Continues to read one of the consumer's partitions at another position.
+    /// Continues to read one of the consumer's partitions at another position. An offset beyond the partition's
+    /// end fails with `OFFSET_OUT_OF_RANGE`.
     pub async fn seek(&mut self, at: &TopicPartition, to: Start) -> Result<(), ConsumerError> {
         if !self.owned.contains_key(at) {
             return Err(ConsumerError::NotAssigned { at: at.clone() });
         }
-        let (topic, partition) = (at.topic.as_str(), at.partition);
-        let offset = resolve(&self.client, topic, None, partition, to, self.config.isolation).await?;
+        let topic = at.topic.as_str();
+        if let Start::Offset(offset) = to
+            && offset > self.position(at).unwrap_or(Offset::ZERO)
+        {
+            self.client.admin().check_not_beyond_end(topic, at.partition, offset).await?;
+        }
+        let offset = resolve(&self.client, topic, None, at.partition, to, self.config.isolation).await?;
         self.continue_at(at, offset);
         Ok(())
     }

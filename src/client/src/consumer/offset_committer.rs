@@ -9,8 +9,8 @@ use super::wire::Identity;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_core::group::MemberEpoch;
-use thalweg_core::{TopicId, TopicPartition};
+use thalweg_types::group::MemberEpoch;
+use thalweg_types::{TopicId, TopicPartition};
 use tokio::sync::oneshot;
 
 /// Commits offsets of a [`Consumer`](super::Consumer) while a stream of its

@@ -1,16 +1,15 @@
 //! Handles partitions that the group assigns, revokes or takes away.
 
-use super::Consumer;
 use super::commits::Offsets;
 use super::error::{CommitError, ConsumerError};
 use super::heartbeats::{AssignedPartition, Command, Notice};
 use super::hooks::{OffsetAndMetadata, Rebalance};
-use super::{Member, Mode, Owned};
+use super::{Consumer, Member, Mode, Owned};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use thalweg_core::group::member::{Loss, Timeouts};
-use thalweg_core::group::state::Partitions;
-use thalweg_core::{Offset, TopicPartition};
+use thalweg_types::group::Partitions;
+use thalweg_types::group::member::{Loss, Timeouts};
+use thalweg_types::{Offset, TopicPartition};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 

@@ -4,7 +4,7 @@ use super::records::Decoding;
 use crate::ReadError;
 use crate::reader::{Move, ReaderEvent, Reset};
 use std::collections::VecDeque;
-use thalweg_core::TopicPartition;
+use thalweg_types::TopicPartition;
 
 /// Chunks are taken from the reader ahead of the application only below this number of bytes.
 const READ_AHEAD_BYTES: usize = 1 << 20;
@@ -91,7 +91,7 @@ impl Received {
 mod tests {
     use super::*;
     use crate::reader::{Chunk, ChunkTopic};
-    use thalweg_core::{Offset, PartitionId, TopicName};
+    use thalweg_types::{Offset, PartitionId, TopicName};
 
     fn at(partition: i32) -> TopicPartition {
         TopicPartition::new(TopicName::new("t").unwrap(), PartitionId(partition))

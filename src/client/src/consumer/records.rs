@@ -2,9 +2,9 @@
 
 use crate::reader::Chunk;
 use bytes::Bytes;
-use thalweg_core::batch::{BatchError, BatchHeader, BatchIter, HEADER_LEN, Records, RecordsPosition};
-use thalweg_core::compression::Compression;
-use thalweg_core::{LeaderEpoch, Offset, PartitionId, Timestamp, TopicName, TopicPartition};
+use thalweg_types::batch::{BatchError, BatchHeader, BatchIter, HEADER_LEN, Records, RecordsPosition};
+use thalweg_types::compression::Compression;
+use thalweg_types::{LeaderEpoch, Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 
 /// The largest decompressed size of one batch, in bytes.
 const MAX_INFLATED: usize = 64 << 20;
@@ -194,7 +194,7 @@ pub(super) fn last_epoch(batches: &[u8]) -> LeaderEpoch {
 mod tests {
     use super::*;
     use crate::reader::ChunkTopic;
-    use thalweg_core::batch::{BatchBuilder, Header, ProducerStamp};
+    use thalweg_types::batch::{BatchBuilder, Header, ProducerStamp};
 
     fn chunk(codec: Compression, first_wanted: i64) -> Chunk {
         let mut data = Vec::new();

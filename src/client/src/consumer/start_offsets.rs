@@ -19,8 +19,8 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use thalweg_core::backoff::Backoff;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicName, TopicPartition};
+use thalweg_types::backoff::Backoff;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicName, TopicPartition};
 
 /// The result of the search for one partition.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ pub(super) enum Found {
 
 /// The running searches for start offsets.
 pub(super) struct StartOffsets {
-    source: Arc<Source>,
+    source: Arc<OffsetSearch>,
     searches: FuturesUnordered<BoxFuture<'static, Vec<(TopicPartition, u64, Step)>>>,
     last: u64,
 }
@@ -46,7 +46,7 @@ enum Step {
 }
 
 /// What the searches share.
-struct Source {
+struct OffsetSearch {
     client: Client,
     identity: Arc<Identity>,
     shared: Arc<Shared>,
@@ -75,7 +75,7 @@ impl StartOffsets {
         isolation: Isolation,
     ) -> StartOffsets {
         let wanted = Mutex::default();
-        let source = Arc::new(Source { client, identity, shared, reset, isolation, wanted });
+        let source = Arc::new(OffsetSearch { client, identity, shared, reset, isolation, wanted });
         StartOffsets { source, searches: FuturesUnordered::new(), last: 0 }
     }
 
@@ -140,7 +140,7 @@ impl StartOffsets {
     }
 }
 
-impl Source {
+impl OffsetSearch {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, RunningSearch>> {
         self.wanted.lock()
     }
@@ -233,9 +233,9 @@ impl Source {
     async fn reset(&self, at: TopicPartition, number: u64, start: Start) -> Vec<(TopicPartition, u64, Step)> {
         let mut backoff = self.backoff();
         while let Some(id) = self.wanted_topic(&at, number) {
-            let (topic, partition) = (at.topic.as_str(), at.partition);
+            let topic = at.topic.as_str();
             let known = Some(id).filter(|id| *id != TopicId::default());
-            match resolve(&self.client, topic, known, partition, start, self.isolation).await {
+            match resolve(&self.client, topic, known, at.partition, start, self.isolation).await {
                 Ok(offset) => return vec![(at, number, Step::Done(Found::Reset(offset)))],
                 // The reader notices this too. It reads the new topic from its beginning, or waits until the
                 // group takes the partition away.
@@ -305,7 +305,7 @@ pub(crate) async fn fetch_committed(
             leader_epoch: found.leader_epoch.map_or(LeaderEpoch::NONE, LeaderEpoch),
             metadata: found.metadata,
         };
-        known.insert(TopicPartition::new(topic, thalweg_core::PartitionId(found.partition)), offset);
+        known.insert(TopicPartition::new(topic, thalweg_types::PartitionId(found.partition)), offset);
     }
     Ok(known)
 }

@@ -8,9 +8,8 @@ use crate::ClientError;
 use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use thalweg_core::ErrorCode;
-use thalweg_core::metadata::command::Refusal;
 use thalweg_proto::ApiError;
+use thalweg_types::{ErrorCode, Refusal};
 use tokio::time::{Instant, timeout_at};
 
 /// The progress of a consumer's first join after it has subscribed.

@@ -8,8 +8,8 @@ use super::wire::Identity;
 use crate::{AbortReason, ClientError, ConfigError, TransactionError, proto};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use thalweg_core::group::MemberEpoch;
-use thalweg_core::{Offset, TopicPartition};
+use thalweg_types::group::MemberEpoch;
+use thalweg_types::{Offset, TopicPartition};
 use tokio::sync::mpsc;
 
 /// What a consumer remembers for its transactions.

@@ -1,17 +1,12 @@
 //! Converts between the group protocol's messages and the membership state machine.
 
-use crate::ClientError;
-use crate::proto;
+use crate::{ClientError, proto};
 use bytes::Bytes;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
-use thalweg_core::ErrorCode;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::member::{Answer, Outgoing};
-use thalweg_core::group::state::Partitions;
-use thalweg_core::group::{GroupId, InstanceId, MemberEpoch, MemberId, Subscription};
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::{PartitionId, TopicId, TopicName};
+use thalweg_types::group::member::{Answer, Outgoing};
+use thalweg_types::group::{GroupId, InstanceId, MemberEpoch, MemberId, Partitions, Subscription};
+use thalweg_types::{ErrorCode, PartitionId, Refusal, TopicId, TopicIdPartition, TopicName};
 
 /// The member's identity and timeouts, which are the same in every call.
 #[derive(Debug)]
@@ -59,6 +54,7 @@ impl Identity {
             heard_step: beat.heard,
             join_life: counts.then_some(life),
             join_attempt: counts.then_some(beat.number),
+            applies_filter: false,
         }
     }
 }

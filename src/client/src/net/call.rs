@@ -2,18 +2,17 @@
 
 use super::Purpose;
 use crate::client::Client;
-use crate::controllers::was_not_sent;
 use crate::error::{ClientError, describe, transient};
 use crate::trace::Traced;
 use futures_util::future::BoxFuture;
-use std::any::Any;
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use thalweg_core::backoff::Backoff;
-use thalweg_core::{ErrorCode, Retriable};
 use thalweg_proto::ApiError;
+use thalweg_proto::calls::{AnyResponse, downcast, was_not_sent};
+use thalweg_types::backoff::Backoff;
+use thalweg_types::{ErrorCode, Retriable};
 use tokio::time::Instant;
 use tonic::{Response, Status};
 
@@ -23,8 +22,6 @@ const MIN_ATTEMPT: Duration = Duration::from_secs(1);
 /// a call, and the first broker that is asked may have failed too.
 const QUICK_ATTEMPT: Duration = Duration::from_secs(2);
 
-/// The response of any method.
-pub(crate) type AnyResponse = Box<dyn Any + Send>;
 /// A function that makes one attempt of a call. It has no type parameters, so all methods share one copy of
 /// the retry loop.
 type BoxedCall<'a> = Box<dyn Fn(Traced) -> BoxFuture<'a, Result<AnyResponse, Status>> + Send + Sync + 'a>;
@@ -105,7 +102,7 @@ impl Client {
         self.call_each(limit, QUICK_ATTEMPT, &mut false, boxed(call)).await.map(downcast)
     }
 
-    /// Returns the retry loop as a boxed future, so that it is compiled only in this crate (ADR 24).
+    /// Returns the retry loop as a boxed future, so that it is compiled only in this crate.
     fn call_each<'a>(
         &'a self,
         limit: Duration,
@@ -162,7 +159,7 @@ impl Client {
                         *maybe_applied |= error.code == ErrorCode::RequestTimedOut;
                         answered = Some(error.clone());
                         was_answered = true;
-                        last = Some(Failure::Answer(error));
+                        last = Some(AttemptError::Answer(error));
                     }
                     Some(error) => return Err(error.into()),
                     None if transient(&status) => {
@@ -171,7 +168,7 @@ impl Client {
                         // An attempt that had almost no time left says nothing about the cause.
                         let is_cut_short = attempt < MIN_ATTEMPT && Instant::now() >= deadline;
                         if last.is_none() || !is_cut_short {
-                            last = Some(Failure::Transport(describe(&status)));
+                            last = Some(AttemptError::Transport(describe(&status)));
                         }
                     }
                     None => return Err(ClientError::Transport(Arc::new(status))),
@@ -186,13 +183,13 @@ impl Client {
                 // An answer tells more than a broker that is down, or an attempt that ran out of time.
                 let last = match answered {
                     Some(answer) if was_answered || Instant::now() >= deadline => {
-                        Some(Failure::Answer(answer))
+                        Some(AttemptError::Answer(answer))
                     }
                     _ => last,
                 };
                 return Err(match last {
-                    Some(Failure::Answer(last)) => ClientError::TimedOut { after, last: Box::new(last) },
-                    Some(Failure::Transport(last)) => {
+                    Some(AttemptError::Answer(last)) => ClientError::TimedOut { after, last: Box::new(last) },
+                    Some(AttemptError::Transport(last)) => {
                         ClientError::Unreachable { tried: tried.join(", "), after, last }
                     }
                     None => ClientError::Protocol("no broker was tried"),
@@ -218,18 +215,13 @@ where
     })
 }
 
-/// Takes a response out of its box. `T` must be the type that the call returns.
-pub(crate) fn downcast<T: 'static>(response: AnyResponse) -> T {
-    *response.downcast().expect("the call returns this type")
-}
-
 /// The share of the remaining time for the next of `endpoints` endpoints.
 fn time_share(remaining: Duration, endpoints: usize) -> Duration {
     let endpoints = u32::try_from(endpoints).unwrap_or(u32::MAX).max(1);
     (remaining / endpoints).max(MIN_ATTEMPT).min(remaining)
 }
 
-enum Failure {
+enum AttemptError {
     Answer(ApiError),
     Transport(String),
 }
@@ -237,7 +229,7 @@ enum Failure {
 /// Whether to retry after this error. An unknown topic is reported at once, because the name is probably
 /// wrong.
 fn is_retriable(error: &ApiError) -> bool {
-    use thalweg_core::ErrorCode as E;
+    use thalweg_types::ErrorCode as E;
     error.retriable() != Retriable::No && !matches!(error.code, E::UnknownTopic | E::UnknownPartition)
 }
 

@@ -4,7 +4,7 @@
 use super::reach::Reach;
 use super::{Token, check_credentials_to};
 use crate::{ClientConfig, ConfigError};
-use futures_util::future::{BoxFuture, Either, FutureExt};
+use futures_util::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -14,15 +14,17 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
-use thalweg_proto::error::{ITEM_ERRORS_HEADER, ITEM_ERRORS_IN_RESPONSE};
+use thalweg_proto::error::{
+    CLUSTER_ID_HEADER, ITEM_ERRORS_HEADER, ITEM_ERRORS_IN_RESPONSE, OTHER_CLUSTER_TRAILER,
+};
+use thalweg_types::ErrorCode;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tonic::Code;
 use tonic::body::Body;
 use tonic::codegen::http::header::AUTHORIZATION;
 use tonic::codegen::http::{HeaderValue, Request, Response};
 use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::{Code, ConnectError, Status};
 
 /// HTTP/2 flow-control window of one stream, in bytes.
 const STREAM_WINDOW: u32 = 8 << 20;
@@ -89,6 +91,9 @@ pub(crate) enum Purpose {
 #[derive(Debug, Clone)]
 pub(crate) struct BrokerChannel {
     channel: Channel,
+    endpoint: Arc<str>,
+    /// At a broker of another cluster, a call fails as if the address were closed.
+    cluster_id: Option<HeaderValue>,
     token: Option<Token>,
     reach: Arc<Reach>,
 }
@@ -100,23 +105,58 @@ pub(crate) struct Channels {
     /// At most three connections for each broker of the cluster.
     open: Mutex<HashMap<(Purpose, Arc<str>), Channel>>,
     reach: Mutex<HashMap<Arc<str>, Arc<Reach>>>,
+    /// The id of the client's cluster. `None` until a broker has answered.
+    cluster_id: Mutex<Option<HeaderValue>>,
 }
 
 impl Channels {
     pub(crate) fn new(config: ClientConfig, connector: Arc<dyn Connector>) -> Channels {
-        Channels { config, connector, open: Mutex::default(), reach: Mutex::default() }
+        Channels {
+            config,
+            connector,
+            open: Mutex::default(),
+            reach: Mutex::default(),
+            cluster_id: Mutex::default(),
+        }
     }
 
-    /// The same settings without any open connection.
+    /// The same settings and the same cluster, without any open connection.
     pub(crate) fn fresh(&self) -> Channels {
-        Channels::new(self.config.clone(), Arc::clone(&self.connector))
+        let cluster_id = Mutex::new(self.cluster_id.lock().clone());
+        Channels { cluster_id, ..Channels::new(self.config.clone(), Arc::clone(&self.connector)) }
+    }
+
+    /// Lets only the brokers of this cluster serve the connections that [`get`](Self::get) returns.
+    pub(crate) fn set_cluster(&self, id: &str) {
+        *self.cluster_id.lock() = HeaderValue::from_str(id).ok().filter(|id| !id.is_empty());
+    }
+
+    /// Whether this is the id of the client's cluster.
+    pub(crate) fn is_own_cluster(&self, id: &str) -> bool {
+        self.cluster_id.lock().as_ref().is_none_or(|own| own.as_bytes() == id.as_bytes())
     }
 
     /// The connection to `endpoint` for `purpose`.
     pub(crate) fn get(&self, purpose: Purpose, endpoint: &Arc<str>) -> Result<BrokerChannel, ConfigError> {
+        let channel = self.get_for_any_cluster(purpose, endpoint)?;
+        let cluster_id = self.cluster_id.lock().clone();
+        Ok(BrokerChannel { cluster_id, reach: self.reach(endpoint), ..channel })
+    }
+
+    /// Like [`get`](Self::get), but a broker of any cluster may answer. So its calls do not count for [`Reach`].
+    pub(crate) fn get_for_any_cluster(
+        &self,
+        purpose: Purpose,
+        endpoint: &Arc<str>,
+    ) -> Result<BrokerChannel, ConfigError> {
         self.check_token_to(endpoint)?;
-        let channel = self.channel(purpose, endpoint)?;
-        Ok(BrokerChannel { channel, token: self.config.token.clone(), reach: self.reach(endpoint) })
+        Ok(BrokerChannel {
+            channel: self.channel(purpose, endpoint)?,
+            endpoint: Arc::clone(endpoint),
+            cluster_id: None,
+            token: self.config.token.clone(),
+            reach: Arc::default(),
+        })
     }
 
     /// Fails if the client has a token that must not be sent to `endpoint`.
@@ -204,64 +244,70 @@ impl Channels {
 
 impl tower::Service<Request<Body>> for BrokerChannel {
     type Response = Response<Body>;
-    type Error = tonic::transport::Error;
-    type Future = Either<
-        <Channel as tower::Service<Request<Body>>>::Future,
-        BoxFuture<'static, Result<Response<Body>, Self::Error>>,
-    >;
+    type Error = Status;
+    type Future = BoxFuture<'static, Result<Response<Body>, Status>>;
 
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        tower::Service::<Request<Body>>::poll_ready(&mut self.channel, context)
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        tower::Service::<Request<Body>>::poll_ready(&mut self.channel, context).map_err(transport_status)
     }
 
-    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        request.headers_mut().insert(ITEM_ERRORS_HEADER, HeaderValue::from_static(ITEM_ERRORS_IN_RESPONSE));
-        let call = self.call_with_token(request);
-        if self.reach.has_answered() {
-            return call;
-        }
-        let reach = Arc::clone(&self.reach);
-        // A broker's HTTP status is always 200. A proxy without a broker behind it sends another one.
-        let note = move |answer: &Result<Response<Body>, _>| {
-            reach.note(answer.as_ref().is_ok_and(|answer| answer.status().is_success()));
-        };
-        Either::Right(Box::pin(call.inspect(note)))
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        // The channel that is ready goes with the call.
+        let next = self.clone();
+        let mut ready = std::mem::replace(self, next);
+        Box::pin(async move {
+            let answer = ready.call_in_cluster(request).await;
+            // A broker's HTTP status is always 200. A proxy without a broker behind it sends another one.
+            ready.reach.note(answer.as_ref().is_ok_and(|answer| answer.status().is_success()));
+            answer
+        })
     }
 }
 
 impl BrokerChannel {
-    fn call_with_token(
-        &mut self,
-        mut request: Request<Body>,
-    ) -> <Self as tower::Service<Request<Body>>>::Future {
-        let Some(token) = &self.token else {
-            return Either::Left(tower::Service::<Request<Body>>::call(&mut self.channel, request));
-        };
-        if !token.has_file() {
-            request.headers_mut().insert(AUTHORIZATION, token.header());
-            return Either::Left(tower::Service::<Request<Body>>::call(&mut self.channel, request));
+    async fn call_in_cluster(&mut self, mut request: Request<Body>) -> Result<Response<Body>, Status> {
+        request.headers_mut().insert(ITEM_ERRORS_HEADER, HeaderValue::from_static(ITEM_ERRORS_IN_RESPONSE));
+        if let Some(id) = &self.cluster_id {
+            request.headers_mut().insert(CLUSTER_ID_HEADER, id.clone());
         }
-        // The channel that is ready goes with the call.
-        let (next, token) = (self.channel.clone(), token.clone());
-        let mut channel = std::mem::replace(&mut self.channel, next);
-        Either::Right(Box::pin(async move {
-            if token.is_check_due() {
-                token.renew().await;
-            }
-            let sent = token.header();
-            request.headers_mut().insert(AUTHORIZATION, sent.clone());
-            let answer = tower::Service::<Request<Body>>::call(&mut channel, request).await?;
-            let code = answer.headers().get("grpc-status").map(|code| Code::from_bytes(code.as_bytes()));
-            if code == Some(Code::Unauthenticated) {
-                token.renew().await;
-                if token.header() != sent {
-                    let message = "the old token was refused, and its file has a new one; call again";
-                    return Ok(ApiError::new(ErrorCode::AccessChanged, message).to_status().into_http());
-                }
-            }
-            Ok(answer)
-        }))
+        let answer = self.call_with_token(request).await?;
+        if answer.headers().contains_key(OTHER_CLUSTER_TRAILER) {
+            // The call had no effect, and another address may serve it.
+            let cause = format!(
+                "{} belongs to another cluster; if yours was replaced, restart the client",
+                self.endpoint
+            );
+            return Err(Status::from_error(Box::new(ConnectError(cause.into()))));
+        }
+        Ok(answer)
     }
+
+    async fn call_with_token(&mut self, mut request: Request<Body>) -> Result<Response<Body>, Status> {
+        let Some(token) = self.token.clone() else { return self.send(request).await };
+        if token.has_file() && token.is_check_due() {
+            token.renew().await;
+        }
+        let sent = token.header();
+        request.headers_mut().insert(AUTHORIZATION, sent.clone());
+        let answer = self.send(request).await?;
+        let code = answer.headers().get("grpc-status").map(|code| Code::from_bytes(code.as_bytes()));
+        if token.has_file() && code == Some(Code::Unauthenticated) {
+            token.renew().await;
+            if token.header() != sent {
+                let message = "the old token was refused, and its file has a new one; call again";
+                return Ok(ApiError::new(ErrorCode::AccessChanged, message).to_status().into_http());
+            }
+        }
+        Ok(answer)
+    }
+
+    async fn send(&mut self, request: Request<Body>) -> Result<Response<Body>, Status> {
+        tower::Service::<Request<Body>>::call(&mut self.channel, request).await.map_err(transport_status)
+    }
+}
+
+fn transport_status(error: tonic::transport::Error) -> Status {
+    Status::from_error(Box::new(error))
 }
 
 // === impl BoxedIo ===

@@ -6,7 +6,6 @@ mod plaintext;
 mod reach;
 mod token;
 
-pub(crate) use call::{AnyResponse, downcast};
 pub use channels::{BoxedIo, Connector, Io, TcpConnector};
 pub(crate) use channels::{BrokerChannel, Channels, Purpose};
 pub use plaintext::check_credentials_to;

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use thalweg_core::access::bearer_token;
+use thalweg_types::access::bearer_token;
 use tonic::codegen::http::HeaderValue;
 
 /// How often the file is checked for a new token.
@@ -114,7 +114,8 @@ fn read(path: &Path) -> Result<HeaderValue, TokenError> {
     if len > MAX_FILE_BYTES {
         return Err(failed(io::Error::other(format!("it is larger than {} KiB", MAX_FILE_BYTES >> 10))));
     }
-    header(&thalweg_tls::decode_text(&std::fs::read(path).map_err(failed)?))
+    let bytes = std::fs::read(path).map_err(failed)?;
+    header(&thalweg_tls::decode_text(&bytes).map_err(|error| failed(io::Error::other(error)))?)
 }
 
 /// Accepts the line end and the byte-order mark that editors add.

@@ -7,8 +7,8 @@ use super::lane::Lane;
 use super::shared::Shared;
 use super::window::{Answer, Verdict};
 use std::sync::Arc;
-use thalweg_core::{ErrorCode, Retriable};
 use thalweg_proto::{ApiError, Detail};
+use thalweg_types::{ErrorCode, Retriable};
 
 impl Lane {
     /// Reports that the oldest batch in flight is written.
@@ -39,9 +39,11 @@ impl Lane {
             {
                 Answer::Sequence
             }
+            // An earlier batch waits for its retry, which this refusal must not prevent.
+            _ if shared.config.stop_after_refusal && self.window.is_halted() => Answer::Retry,
             ErrorCode::MessageTooLarge => {
-                if let Some(mut batch) = self.window.replace(Batch::split_if_many) {
-                    batch.fail(DeliveryError::Refused(Arc::new(error)));
+                if let Some(batch) = self.window.replace(Batch::split_if_many) {
+                    self.fail_refused(batch, error, shared);
                 }
                 return;
             }
@@ -70,10 +72,22 @@ impl Lane {
             false => error,
         };
         match verdict {
-            Verdict::Settled(mut batch) => batch.fail(DeliveryError::Refused(Arc::new(error))),
+            Verdict::Settled(batch) => self.fail_refused(batch, error, shared),
             Verdict::AlreadyWritten(mut batch) => batch.delivered(Written::UNKNOWN),
             Verdict::Kept => {}
         }
+    }
+
+    /// Reports the refusal of a batch that has left the window.
+    pub(super) fn fail_refused(&mut self, mut batch: Batch, error: ApiError, shared: &Shared) {
+        if shared.config.stop_after_refusal {
+            let later = ApiError::new(
+                error.code,
+                "not written, because an earlier record of its partition was refused",
+            );
+            self.stopped = Some(DeliveryError::Refused(Arc::new(later)));
+        }
+        batch.fail(DeliveryError::Refused(Arc::new(error)));
     }
 
     /// Applies the answer's hint about the partition's leader, if it has one.

@@ -9,9 +9,9 @@ use crate::proto;
 use crate::trace::BatchContext;
 use bytes::Bytes;
 use std::sync::Arc;
-use thalweg_core::Offset;
-use thalweg_core::batch::{BatchBuilder, BatchError, BatchIter, ProducerStamp, restamp};
-use thalweg_core::compression::Compression;
+use thalweg_types::Offset;
+use thalweg_types::batch::{BatchBuilder, BatchError, BatchIter, ProducerStamp, restamp};
+use thalweg_types::compression::Compression;
 use tokio::time::Instant;
 
 /// The largest decompressed size of a batch that is split. The producer built the batch, so its records were
@@ -99,10 +99,6 @@ impl Batch {
     /// The offset that the batch expects, if it is a conditional write.
     pub(crate) fn expected(&self) -> Option<Offset> {
         self.shared.state.expected
-    }
-
-    pub(crate) fn has_message_ids(&self) -> bool {
-        self.shared.state.has_message_ids()
     }
 
     pub(crate) fn created(&self) -> Instant {

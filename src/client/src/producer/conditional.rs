@@ -9,9 +9,10 @@ use super::record::ProducerRecord;
 use super::send::{closed, now, with_span};
 use super::shared::Shared;
 use super::topics::TopicQueues;
+use crate::trace::ContextHeaders;
 use std::sync::Arc;
-use thalweg_core::Offset;
-use thalweg_core::batch::BatchBuilder;
+use thalweg_types::Offset;
+use thalweg_types::batch::BatchBuilder;
 use tokio::time::Instant;
 
 impl Producer {
@@ -66,13 +67,9 @@ impl Producer {
         let spans = Vec::from_iter(records.iter().map(|record| shared.begin_span(record)));
         let (mut builder, now) = (BatchBuilder::new(shared.config.compression, 0), now());
         for (record, span) in records.iter().zip(&spans) {
-            let traced = span.as_ref().map(|span| span.headers(record, shared.config.max_request_size));
-            builder.append(
-                record.timestamp.unwrap_or(now),
-                record.key,
-                record.value,
-                traced.as_deref().unwrap_or(record.headers),
-            );
+            let context = ContextHeaders::of(shared.client.tracing(), span.as_ref());
+            let headers = context.added_to(record, shared.config.max_request_size);
+            builder.append(record.timestamp.unwrap_or(now), record.key, record.value, &headers);
         }
         let (size, limit) = (builder.len(), shared.config.max_request_size.min(shared.memory.total()));
         if size > limit {
@@ -87,7 +84,6 @@ impl Producer {
 
         let batch = BatchState::conditional(queue.topic.clone(), queue.partition, expected);
         for ((index, record), span) in (0..).zip(&records).zip(&spans) {
-            batch.note_record(record);
             let callback = (!shared.config.interceptors.is_empty()).then(|| shared.with_interceptors(None));
             let callback =
                 if let Some(span) = span { Some(with_span(span.clone(), callback)) } else { callback };

@@ -5,8 +5,8 @@ use super::partitioner::Partitioner;
 use crate::{ConfigError, proto};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::batch::HEADER_LEN;
-use thalweg_core::compression::Compression;
+use thalweg_types::batch::HEADER_LEN;
+use thalweg_types::compression::Compression;
 
 /// The most in-flight batches of one partition with idempotence. Brokers remember this many batches of a
 /// producer.
@@ -95,6 +95,10 @@ pub struct ProducerConfig {
     /// Whether a record is refused if its timestamp counts seconds, or another wrong unit. Turn this off to copy records
     /// exactly. Default true.
     pub check_timestamps: bool,
+    /// Whether a refused record also fails all later records for its partition, for the rest of the producer's life.
+    /// Another producer can then send them again without changing the order of a key. Without idempotence, batches
+    /// that are already in flight can still be written. Default false: a refused record fails only its batch.
+    pub stop_after_refusal: bool,
 }
 
 impl Default for ProducerConfig {
@@ -116,6 +120,7 @@ impl Default for ProducerConfig {
             partitioner: Partitioner::default(),
             interceptors: Vec::new(),
             check_timestamps: true,
+            stop_after_refusal: false,
         }
     }
 }
@@ -137,6 +142,7 @@ crate::setters::setters!(ProducerConfig {
     partitioner: Partitioner,
     interceptors: Vec<Arc<dyn ProducerInterceptor>>,
     check_timestamps: bool,
+    stop_after_refusal: bool,
 });
 
 impl ProducerConfig {

@@ -8,16 +8,18 @@ use crate::Acks;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use thalweg_core::batch::Header;
-use thalweg_core::delay::{self, AFTER_HEADER, AT_HEADER, DelayError, Due, ID_HEADER, TimeRange};
-use thalweg_core::message_id::unnumbered;
-use thalweg_core::{PartitionId, Timestamp, TopicName};
+use thalweg_types::batch::Header;
+use thalweg_types::delay;
+use thalweg_types::delay::{AFTER_HEADER, AT_HEADER, DelayError, Due, ID_HEADER, REPLACE_HEADER, TimeRange};
+use thalweg_types::message_id::unnumbered;
+use thalweg_types::{PartitionId, Timestamp, TopicName};
 
 /// When a record is due, at most 366 days from now, and the id by which it can be cancelled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Delay<'a> {
     pub(crate) due: Due,
     pub(crate) id: Option<&'a str>,
+    replaces: bool,
 }
 
 impl<'a> Delay<'a> {
@@ -26,12 +28,13 @@ impl<'a> Delay<'a> {
         Delay {
             due: Due::After(delay.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(u64::MAX)),
             id: None,
+            replaces: false,
         }
     }
 
     /// The record is due at this time, or at once if that has passed.
     pub fn at(time: Timestamp) -> Delay<'a> {
-        Delay { due: Due::At(time), id: None }
+        Delay { due: Due::At(time), id: None, replaces: false }
     }
 
     /// Chooses the id, of at most 249 bytes. Several records may have the same. Without this, the broker makes one.
@@ -40,14 +43,23 @@ impl<'a> Delay<'a> {
         Delay { id: Some(id), ..self }
     }
 
+    /// Lets the record replace the waiting records that have its key and its id, in one atomic step. It needs both,
+    /// and cannot be part of a transaction.
+    #[must_use]
+    pub fn replace(self) -> Delay<'a> {
+        Delay { replaces: true, ..self }
+    }
+
     /// The id that the record gets, unless the broker makes one: the chosen id, or else its message id.
     fn id_for(self, record: &ProducerRecord<'_>) -> Option<String> {
         self.id.or(record.message_id().ok().flatten().map(unnumbered)).map(str::to_owned)
     }
 
     /// Checks the delay, so that one record does not make the broker refuse a batch.
-    fn check(self) -> Result<(), DelayError> {
-        let delay = delay::Delay { due: Some(self.due), id: self.id }.checked()?;
+    fn check(self, record: &ProducerRecord<'_>) -> Result<(), DelayError> {
+        let id = self.id.or(record.message_id().ok().flatten());
+        let delay = delay::Delay { due: Some(self.due), id, replaces: self.replaces }.checked()?;
+        delay.check_key(record.key)?;
         match self.due {
             Due::After(_) => Ok(()),
             Due::At(_) => delay.time(TimeRange::from(super::send::now())).map(drop),
@@ -140,7 +152,7 @@ impl Producer {
         delay: Delay<'_>,
         callback: Option<Callback>,
     ) -> Result<Delivery, SendError> {
-        delay.check().map_err(|error| SendError::Invalid(error.to_string()))?;
+        delay.check(&record).map_err(|error| SendError::Invalid(error.to_string()))?;
         if self.shared().config.acks == Acks::None {
             return Err(SendError::Invalid("a delayed record needs acks".to_owned()));
         }
@@ -148,7 +160,11 @@ impl Producer {
             Due::After(millis) => (AFTER_HEADER, millis.to_string()),
             Due::At(time) => (AT_HEADER, time.to_string()),
         };
-        let own = [(name, Some(time.as_str())), (ID_HEADER, delay.id)];
+        let own = [
+            (name, Some(time.as_str())),
+            (ID_HEADER, delay.id),
+            (REPLACE_HEADER, delay.replaces.then_some("true")),
+        ];
         let own = own
             .into_iter()
             .filter_map(|(key, value)| Some(Header { key: key.as_bytes(), value: Some(value?.as_bytes()) }));

@@ -2,7 +2,7 @@
 
 use super::error::DeliveryError;
 use super::failure_log;
-use super::record::{ProducerRecord, RecordMetadata};
+use super::record::RecordMetadata;
 use parking_lot::{Mutex, MutexGuard};
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -10,8 +10,8 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
-use thalweg_core::message_id::Repeat;
-use thalweg_core::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
+use thalweg_types::message_id::Repeat;
+use thalweg_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 
 /// Takes the outcome of a record, and the id that the broker has made for a delayed one.
 pub(crate) type Callback = Box<dyn FnOnce(Result<RecordMetadata, DeliveryError>, Option<String>) + Send>;
@@ -63,7 +63,6 @@ pub(crate) struct BatchState {
     done: OnceLock<Vec<Part>>,
     waiting: Mutex<Waiting>,
     only_commit_waits: AtomicBool,
-    has_message_ids: AtomicBool,
     /// How many failures of its records the application has got.
     reported_failures: AtomicU32,
     /// Whether a delivery was dropped unread. It changes only while `waiting` is locked.
@@ -121,7 +120,6 @@ impl BatchState {
             done: OnceLock::new(),
             waiting: Mutex::default(),
             only_commit_waits: AtomicBool::new(false),
-            has_message_ids: AtomicBool::new(false),
             reported_failures: AtomicU32::new(0),
             has_unread: AtomicBool::new(false),
             unread_failure: OnceLock::new(),
@@ -143,24 +141,20 @@ impl BatchState {
         }
     }
 
+    /// The failure of a finished batch, if one of its deliveries was dropped unread.
+    pub(crate) fn unread_error(&self) -> Option<DeliveryError> {
+        if !self.has_unread.load(Ordering::Relaxed) {
+            return None;
+        }
+        self.done.get()?.iter().find_map(|part| part.result.as_ref().err()).cloned()
+    }
+
     fn report_unread(&self, parts: &[Part]) {
         if let Some(error) = parts.iter().find_map(|part| part.result.as_ref().err())
             && let Some(failure) = self.unread_failure.get()
         {
             failure.lock().get_or_insert_with(|| error.clone());
         }
-    }
-
-    /// Notes that the batch has got this record.
-    #[inline]
-    pub(crate) fn note_record(&self, record: &ProducerRecord<'_>) {
-        if record.message_id() != Ok(None) {
-            self.has_message_ids.store(true, Ordering::Relaxed);
-        }
-    }
-
-    pub(crate) fn has_message_ids(&self) -> bool {
-        self.has_message_ids.load(Ordering::Relaxed)
     }
 
     /// Notes that a commit waits for the batch. The batch must get no more records.

@@ -13,8 +13,8 @@ use crate::proto::producer_service_client::ProducerServiceClient;
 use futures_util::future::{BoxFuture, OptionFuture};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use thalweg_core::backoff::Backoff;
-use thalweg_core::{ErrorCode, ProducerEpoch, ProducerId, TopicName};
+use thalweg_types::backoff::Backoff;
+use thalweg_types::{ErrorCode, ProducerEpoch, ProducerId, TopicName};
 use tokio::time::Instant;
 
 type Refreshed = Vec<(TopicName, Result<(), ClientError>)>;
@@ -68,6 +68,7 @@ impl Dispatcher {
     pub(crate) async fn run(mut self) {
         let shared = Arc::clone(&self.shared);
         let _end = EndOnDrop(Arc::clone(&shared));
+        let mut lost_brokers = shared.client.cache().watch_lost_brokers();
         loop {
             let now = Instant::now();
             self.take_lanes(now);
@@ -93,6 +94,7 @@ impl Dispatcher {
                     self.epoch = None;
                     self.epoch_bumped(identity);
                 }
+                Ok(()) = lost_brokers.changed() => self.end_pauses_of_lost_leaders(),
                 () = shared.dispatch.changed() => {}
                 () = shared.tracker.emptied.notified(), if closing => {}
                 () = shared.closing.cancelled(), if !closing => {}
@@ -108,6 +110,21 @@ impl Dispatcher {
         for mut lane in lanes {
             let (pause, refresh) = lane.plan_reroute();
             self.held.push(HeldLane { lane, not_before: now + pause, refresh });
+        }
+    }
+
+    /// Looks for new leaders at once. The pauses have grown while the controllers waited for the old leader, and would
+    /// double the time of a failover.
+    fn end_pauses_of_lost_leaders(&mut self) {
+        let now = Instant::now();
+        let cache = self.shared.client.cache();
+        for held in &mut self.held {
+            let queue = &held.lane.queue;
+            if cache.leader(queue.topic.as_str(), queue.partition).is_none() {
+                held.lane.backoff.reset();
+                held.not_before = now;
+                held.refresh = true;
+            }
         }
     }
 

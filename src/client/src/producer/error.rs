@@ -4,8 +4,8 @@
 use crate::ClientError;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::{ErrorCode, Offset, PartitionId, TopicName};
 use thalweg_proto::ApiError;
+use thalweg_types::{ErrorCode, Offset, PartitionId, TopicName};
 
 /// Why the producer did not accept a record, so that no part of it was sent. Also the error of `flush` and `close`.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -168,7 +168,7 @@ impl DeliveryError {
     /// [`SenderGone`](Self::SenderGone), this can write the record twice.
     pub fn retriable(&self) -> bool {
         match self {
-            DeliveryError::Refused(error) => error.retriable() != thalweg_core::Retriable::No,
+            DeliveryError::Refused(error) => error.retriable() != thalweg_types::Retriable::No,
             DeliveryError::TimedOut { .. }
             | DeliveryError::SenderGone
             | DeliveryError::TransactionAborted => true,

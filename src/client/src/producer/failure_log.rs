@@ -3,7 +3,7 @@
 use super::error::DeliveryError;
 use parking_lot::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
-use thalweg_core::TopicName;
+use thalweg_types::TopicName;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 

@@ -8,8 +8,8 @@ use super::queue::PartitionQueue;
 use super::window::{Identity, Item, Window};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::ErrorCode;
-use thalweg_core::backoff::Backoff;
+use thalweg_types::ErrorCode;
+use thalweg_types::backoff::Backoff;
 use tokio::time::Instant;
 
 /// Without acks, a burst of records counts as in flight for this long. Otherwise a fast caller would get a request
@@ -37,6 +37,8 @@ pub(crate) struct Lane {
     pub(crate) in_lingering: bool,
     /// Until when the last batch without acks counts as in flight.
     pub(crate) in_flight_until: Option<Instant>,
+    /// With `stop_after_refusal`: the error of all batches after a refused one.
+    pub(crate) stopped: Option<DeliveryError>,
 }
 
 /// Why a lane is at the dispatcher.
@@ -62,6 +64,7 @@ impl Lane {
             in_ready: false,
             in_lingering: false,
             in_flight_until: None,
+            stopped: None,
         }
     }
 

@@ -12,8 +12,8 @@ use futures_util::future::OptionFuture;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use thalweg_core::backoff::Backoff;
-use thalweg_core::partitioner::PARTITION_COUNT_LEASE;
+use thalweg_types::backoff::Backoff;
+use thalweg_types::partitioner::PARTITION_COUNT_LEASE;
 use tokio::time::{Instant, timeout_at};
 
 /// A record starts a renewal in the background if the lease ends within this time.
@@ -62,7 +62,8 @@ impl Shared {
     #[cold]
     fn renew_in_background(self: &Arc<Shared>, topic: &TopicQueues) {
         let Ok(renewal) = Arc::clone(&topic.lease.renewal).try_lock_owned() else { return };
-        let (shared, topic) = (Arc::clone(self), topic.name.clone());
+        let shared = Arc::clone(self);
+        let topic = topic.name.clone();
         self.runtime.spawn(async move {
             let _renewal = renewal;
             if let Some(Err(error)) = shared.closing.run_until_cancelled(shared.refresh(topic.as_str())).await

@@ -110,16 +110,23 @@ impl Producer {
 
     /// Sends all buffered records at once, and waits until every record sent before this call has an outcome.
     /// Fails with [`SendError::NotDelivered`] if a record has failed whose [`Delivery`] was dropped unread, unless
-    /// an earlier call has reported that.
+    /// a call has reported that before this one began.
     pub async fn flush(&self) -> Result<(), SendError> {
         let shared = self.shared();
         shared.topics.flush_all();
-        for batch in shared.tracker.snapshot() {
-            batch.finished().await;
+        let mut awaited_failure = None;
+        let mut batches = shared.tracker.snapshot();
+        // A finished batch stays in the tracker for a moment, and an earlier flush may have reported it.
+        batches.retain(|batch| !batch.is_done());
+        for batch in batches {
+            Arc::clone(&batch).finished().await;
+            awaited_failure = awaited_failure.or_else(|| batch.unread_error());
         }
-        // A transaction reports its failed records itself.
-        let unread = shared.tracker.take_unread_failure().filter(|_| shared.transactional_id.is_none());
-        unread.map_or(Ok(()), |error| Err(SendError::NotDelivered(error)))
+        match shared.tracker.take_unread_failure().or(awaited_failure) {
+            // A transaction reports its failed records itself.
+            Some(error) if shared.transactional_id.is_none() => Err(SendError::NotDelivered(error)),
+            _ => Ok(()),
+        }
     }
 
     /// Closes the producer and all its clones: accepts no more records, sends the buffered ones and waits for

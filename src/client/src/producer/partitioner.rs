@@ -1,14 +1,14 @@
 //! Chooses the partition of a record.
 
 use std::sync::Arc;
-use thalweg_core::PartitionId;
+use thalweg_types::PartitionId;
 
 /// Chooses the partition of records that do not name one (`partitioner.class`).
 ///
 /// ```
 /// use std::sync::Arc;
 /// use thalweg_client::{Partitioner, ProducerConfig};
-/// use thalweg_core::PartitionId;
+/// use thalweg_types::PartitionId;
 ///
 /// // Records whose key starts with "vip" go to partition 0, all others to partition 1.
 /// let by_customer = |_topic: &str, key: Option<&[u8]>, _value: Option<&[u8]>, _partitions: u32| {

@@ -14,8 +14,8 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use thalweg_core::batch::BatchBuilder;
-use thalweg_core::{PartitionId, Timestamp, TopicName};
+use thalweg_types::batch::BatchBuilder;
+use thalweg_types::{PartitionId, Timestamp, TopicName};
 use tokio::time::Instant;
 
 /// The queue of one partition, shared by callers and sender.
@@ -165,7 +165,6 @@ impl QueueState {
             return Ok(None);
         }
         let index = open.builder.append(timestamp, record.key, record.value, record.headers).unsigned_abs();
-        open.state.note_record(record);
         if let Some(callback) = callback.take() {
             open.state.add_callback(index, timestamp, callback);
         }

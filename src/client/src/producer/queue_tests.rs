@@ -2,9 +2,9 @@ use super::*;
 use crate::producer::memory::Memory;
 use crate::producer::tracker::Tracker;
 use proptest::prelude::*;
-use thalweg_core::backoff::Backoff;
-use thalweg_core::batch::{BatchIter, ProducerStamp};
-use thalweg_core::compression::Compression;
+use thalweg_types::backoff::Backoff;
+use thalweg_types::batch::{BatchIter, ProducerStamp};
+use thalweg_types::compression::Compression;
 
 const LINGER: Duration = Duration::from_millis(5);
 const BATCH: usize = 400;
@@ -163,7 +163,7 @@ fn every_record_of_a_split_batch_gets_its_outcome() {
     let written = |offset| crate::producer::delivery::Written {
         id_prefix: None,
         repeats: Vec::new(),
-        base_offset: thalweg_core::Offset(offset),
+        base_offset: thalweg_types::Offset(offset),
         append_time: None,
     };
     left.delivered(written(10));
@@ -186,9 +186,9 @@ fn encoding_again_changes_only_the_stamp() {
         panic!("the linger has passed")
     };
     let stamp = |sequence| ProducerStamp {
-        producer_id: thalweg_core::ProducerId(1),
-        producer_epoch: thalweg_core::ProducerEpoch(0),
-        base_sequence: thalweg_core::Sequence(sequence),
+        producer_id: thalweg_types::ProducerId(1),
+        producer_epoch: thalweg_types::ProducerEpoch(0),
+        base_sequence: thalweg_types::Sequence(sequence),
         transactional: false,
     };
     let first = batch.encode(stamp(3)).unwrap();
@@ -198,7 +198,7 @@ fn encoding_again_changes_only_the_stamp() {
         "sent again, it is not encoded again"
     );
     let second = batch.encode(stamp(8)).unwrap();
-    let sequence = |bytes: &[u8]| thalweg_core::batch::check_crc(bytes).unwrap().base_sequence.get();
+    let sequence = |bytes: &[u8]| thalweg_types::batch::check_crc(bytes).unwrap().base_sequence.get();
     assert_eq!((sequence(&first), sequence(&second)), (3, 8));
     assert_eq!(values(&mut batch), [b"abc"]);
 }

@@ -1,8 +1,8 @@
 //! [`Record`] and [`ProducerRecord`], a record to send, and [`RecordMetadata`], its position in the log.
 
-use thalweg_core::batch::Header;
-use thalweg_core::message_id::{ID_HEADER, InvalidId, requested};
-use thalweg_core::{Offset, PartitionId, Timestamp, TopicName};
+use thalweg_types::batch::Header;
+use thalweg_types::message_id::{ID_HEADER, InvalidId, requested};
+use thalweg_types::{Offset, PartitionId, Timestamp, TopicName};
 
 /// A record to send, made of text or bytes. It borrows them; they are copied once, into the batch.
 ///

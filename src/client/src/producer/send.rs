@@ -11,14 +11,14 @@ use super::queue::{PartitionQueue, QueueClosed, QueueState};
 use super::record::{OwnedRecord, ProducerRecord, RecordMetadata};
 use super::shared::Shared;
 use super::topics::TopicQueues;
-use crate::trace::SendSpan;
+use crate::trace::{ContextHeaders, SendSpan};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use thalweg_core::backoff::Backoff;
-use thalweg_core::batch::{BatchBuilder, HEADER_LEN, record_size_bound};
-use thalweg_core::partitioner::partition_for_key;
-use thalweg_core::units::check_epoch_millis;
-use thalweg_core::{PartitionId, Timestamp};
+use thalweg_types::backoff::Backoff;
+use thalweg_types::batch::{BatchBuilder, HEADER_LEN, record_size_bound};
+use thalweg_types::partitioner::partition_for_key;
+use thalweg_types::units::check_epoch_millis;
+use thalweg_types::{PartitionId, Timestamp};
 use tokio::time::Instant;
 
 /// Why a record cannot be appended to a batch at once.
@@ -211,12 +211,14 @@ impl Producer {
         is_delayed: bool,
     ) -> Result<Delivery, SendError> {
         let shared = self.shared();
-        let Some(span) = shared.begin_span(&record) else {
+        let span = shared.begin_span(&record);
+        let context = ContextHeaders::of(shared.client.tracing(), span.as_ref());
+        let headers = context.added_to(&record, shared.config.max_request_size);
+        let record = ProducerRecord { headers: &headers, ..record };
+        let Some(span) = span else {
             return self.send_plain(record, &mut callback, None, is_delayed).await;
         };
-        let headers = span.headers(&record, shared.config.max_request_size);
         let mut callback = Some(with_span(span.clone(), callback));
-        let record = ProducerRecord { headers: &headers, ..record };
         let sent = self.send_plain(record, &mut callback, Some(&span), is_delayed).await;
         sent.inspect_err(|error| span.refused(error))
     }
@@ -415,13 +417,15 @@ impl Shared {
         record: &ProducerRecord<'_>,
         mut callback: Option<Callback>,
     ) -> Result<Delivery, SendError> {
-        let Some(span) = self.begin_span(record) else {
-            let placed = self.try_append(record, &mut callback, &mut None, None, false);
+        let span = self.begin_span(record);
+        let context = ContextHeaders::of(self.client.tracing(), span.as_ref());
+        let headers = context.added_to(record, self.config.max_request_size);
+        let record = ProducerRecord { headers: &headers, ..*record };
+        let Some(span) = span else {
+            let placed = self.try_append(&record, &mut callback, &mut None, None, false);
             return placed.map_err(|why| self.to_send_error(why, record.topic));
         };
-        let headers = span.headers(record, self.config.max_request_size);
         let mut callback = Some(with_span(span.clone(), callback));
-        let record = ProducerRecord { headers: &headers, ..*record };
         let placed = self.try_append(&record, &mut callback, &mut None, Some(&span), false);
         placed.map_err(|why| {
             let error = self.to_send_error(why, record.topic);

@@ -4,7 +4,6 @@
 use super::batch::Batch;
 use super::config::Acks;
 use super::delivery::Written;
-use super::error::DeliveryError;
 use super::inbox::{Inbox, LaneOwner};
 use super::lane::{Lane, Reroute};
 use super::queue::Drained;
@@ -25,9 +24,9 @@ use std::collections::{BinaryHeap, VecDeque};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::message_id::Repeat;
-use thalweg_core::{ErrorCode, Offset};
 use thalweg_proto::ApiError;
+use thalweg_types::message_id::Repeat;
+use thalweg_types::{ErrorCode, Offset};
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -268,23 +267,7 @@ impl Sender {
             {
                 self.lingering.push(Reverse((due, slot)));
             }
-            let Drained::Batch((bytes, trace, expected, has_message_ids)) = next else { continue };
-            let unsupported = if has_message_ids && !link.accepts_message_ids {
-                Some("the broker is too old for message ids; upgrade it to 0.11")
-            } else if (lane.queue.is_delayed || expected.is_some()) && !link.accepts_delays_and_conditions {
-                Some("the broker is too old for delays and conditions; upgrade it to 0.10")
-            } else {
-                None
-            };
-            if let Some(message) = unsupported {
-                let error = ApiError::new(ErrorCode::Unsupported, message);
-                lane.window
-                    .take_newest()
-                    .into_iter()
-                    .for_each(|mut batch| batch.fail(DeliveryError::Refused(Arc::new(error.clone()))));
-                self.make_ready(slot);
-                continue;
-            }
+            let Drained::Batch((bytes, trace, expected)) = next else { continue };
             let transactional_id = self.shared.transactional_id.as_deref().unwrap_or_default();
             let names = lane.queue.topic.as_str().len() + transactional_id.len();
             let untraced = bytes.len() + REQUEST_OVERHEAD + names;
@@ -295,7 +278,7 @@ impl Sender {
             // A batch that exceeds the broker's limit of bytes in flight is still sent if it is alone. The
             // limit for one request always applies.
             if size > link.max_request_bytes {
-                refuse_newest(lane, size, link.max_request_bytes);
+                refuse_newest(lane, size, link.max_request_bytes, &self.shared);
                 self.make_ready(slot);
                 continue;
             }
@@ -420,7 +403,7 @@ fn next_batch(
     shared: &Shared,
     ahead: Option<CommitIdentities>,
     now: Instant,
-) -> Drained<(Bytes, Option<TraceContext>, Option<Offset>, bool)> {
+) -> Drained<(Bytes, Option<TraceContext>, Option<Offset>)> {
     loop {
         let waits_for_answer = !lane.window.is_idle() && !lane.window.may_send(shared.config.max_in_flight);
         // Clear the signal before the check, so that a record that arrives after the check signals again.
@@ -471,19 +454,20 @@ fn next_batch(
                 }
             }
         };
+        if let Some(error) = &lane.stopped {
+            if let Some(mut batch) = lane.window.take_newest() {
+                batch.fail(error.clone());
+            }
+            continue;
+        }
         match entry.batch.encode(entry.stamp) {
             Ok(bytes) => {
-                return Drained::Batch((
-                    bytes,
-                    entry.batch.trace(),
-                    entry.batch.expected(),
-                    entry.batch.has_message_ids(),
-                ));
+                return Drained::Batch((bytes, entry.batch.trace(), entry.batch.expected()));
             }
             Err(error) => {
                 let error = ApiError::new(error.code(), error.to_string());
-                if let Some(mut batch) = lane.window.take_newest() {
-                    batch.fail(DeliveryError::Refused(Arc::new(error)));
+                if let Some(batch) = lane.window.take_newest() {
+                    lane.fail_refused(batch, error, shared);
                 }
             }
         }
@@ -491,12 +475,12 @@ fn next_batch(
 }
 
 /// Splits a batch that is too large for one request of this broker, or fails it if it has only one record.
-fn refuse_newest(lane: &mut Lane, size: usize, limit: usize) {
+fn refuse_newest(lane: &mut Lane, size: usize, limit: usize, shared: &Shared) {
     let message =
         format!("the batch has {size} bytes, more than the {limit} that the broker takes in one request");
     let error = ApiError::new(ErrorCode::MessageTooLarge, message);
-    if let Some(mut batch) = lane.window.replace_newest(Batch::split_if_many) {
-        batch.fail(DeliveryError::Refused(Arc::new(error)));
+    if let Some(batch) = lane.window.replace_newest(Batch::split_if_many) {
+        lane.fail_refused(batch, error, shared);
     }
 }
 

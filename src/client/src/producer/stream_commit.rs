@@ -15,8 +15,8 @@ use crate::raw::ProduceLink;
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use thalweg_core::ProducerEpoch;
-use thalweg_core::transaction::state::LAST_PRODUCER_EPOCH;
+use thalweg_types::ProducerEpoch;
+use thalweg_types::transaction::LAST_PRODUCER_EPOCH;
 use tokio::sync::oneshot;
 
 /// The longest wait for the answer on a stream.

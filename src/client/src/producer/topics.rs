@@ -6,11 +6,11 @@ use super::queue::{PartitionQueue, QueueState};
 use crate::TopicMetadata;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
-use thalweg_core::{PartitionId, TopicId, TopicName};
+use thalweg_types::{PartitionId, TopicId, TopicName};
 
 /// The queues of one topic.
 #[derive(Debug)]
@@ -208,7 +208,7 @@ impl TopicQueues {
 mod tests {
     use super::*;
     use crate::PartitionMetadata;
-    use thalweg_core::{BrokerId, LeaderEpoch};
+    use thalweg_types::{BrokerId, LeaderEpoch};
 
     fn metadata(count: i32) -> TopicMetadata {
         let partition = |partition| PartitionMetadata {

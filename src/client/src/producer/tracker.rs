@@ -6,7 +6,7 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use thalweg_core::{Offset, TopicPartition};
+use thalweg_types::{Offset, TopicPartition};
 use tokio::sync::Notify;
 
 /// All batches without an outcome. Bounded by the buffer memory.

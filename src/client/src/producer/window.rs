@@ -15,8 +15,8 @@
 
 use super::config::MAX_IDEMPOTENT_IN_FLIGHT;
 use std::collections::VecDeque;
-use thalweg_core::batch::ProducerStamp;
-use thalweg_core::{ProducerEpoch, ProducerId, Sequence};
+use thalweg_types::batch::ProducerStamp;
+use thalweg_types::{ProducerEpoch, ProducerId, Sequence};
 
 /// The most batches of one partition in flight while a commit waits for them.
 const MAX_IN_FLIGHT_AT_COMMIT: usize = 32;
@@ -128,6 +128,11 @@ impl<B: Item> Window<B> {
     /// Whether the window has no batches.
     pub(crate) fn is_empty(&self) -> bool {
         self.in_flight.is_empty() && self.failed.is_empty() && self.retry.is_empty()
+    }
+
+    /// Whether a batch has failed, and has not been requeued yet.
+    pub(crate) fn is_halted(&self) -> bool {
+        self.halted
     }
 
     /// Whether a failure halted the window and all batches in flight have been answered since.

@@ -84,7 +84,8 @@ impl Handlers {
         self.running.values().filter(|job| job.delivery == Delivery::Held).map(|job| &job.locked)
     }
 
-    /// Starts a handler. If one still runs for an earlier delivery of the record, it takes this one over.
+    /// Starts a handler. If one still runs for an earlier delivery of the record, it takes this one over,
+    /// unless it has timed out: it may hang, and would use up all deliveries.
     pub(super) fn start(
         &mut self,
         spawn: &mut impl Spawn,
@@ -95,8 +96,9 @@ impl Handlers {
         self.next_deadline = self.next_deadline.into_iter().chain(deadline).min();
         let content = (job.record.timestamp_ms, job.record.key.clone(), job.record.value.clone());
         let is_same = |one: &&Running| one.locked.at == locked.at && one.content == content;
+        let is_in_time = |one: &&Running| one.delivery != Delivery::TimedOut;
         let earlier = if job.delivery_count > 1 {
-            self.running.values().filter(is_same).max_by_key(|one| one.locked.lock_id)
+            self.running.values().filter(is_same).filter(is_in_time).max_by_key(|one| one.locked.lock_id)
         } else {
             None
         };
@@ -165,7 +167,7 @@ mod tests {
     use super::*;
     use std::future::{pending, ready};
     use std::time::Duration;
-    use thalweg_core::{Offset, PartitionId};
+    use thalweg_types::{Offset, PartitionId};
 
     fn start(
         handlers: &mut Handlers,
@@ -213,6 +215,17 @@ mod tests {
         }
         let ended = handlers.next_ended().await.unwrap();
         assert_eq!(handlers.outcomes(ended)[0].1, Err(JobError::not_begun()));
+    }
+
+    #[tokio::test]
+    async fn the_redelivery_of_a_job_that_has_timed_out_gets_a_new_handler() {
+        let mut handlers = Handlers::default();
+        let spawn = |tasks: &mut Tasks, _| tasks.spawn(pending());
+        let deadline = Instant::now();
+        start(&mut handlers, 0, Some(deadline), spawn);
+        assert_eq!(handlers.time_out(deadline).len(), 1);
+        start(&mut handlers, 0, None, spawn);
+        assert_eq!((handlers.tasks.len(), handlers.held().count()), (2, 1));
     }
 
     #[tokio::test]

@@ -7,7 +7,7 @@ use crate::proto::queue_service_client::QueueServiceClient;
 use crate::proto::work_response::Event;
 use crate::{ClientError, proto};
 use std::time::Duration;
-use thalweg_core::backoff::doubled;
+use thalweg_types::backoff::doubled;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};

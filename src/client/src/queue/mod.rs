@@ -15,8 +15,8 @@ use handlers::Tasks;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::queue::{LOCK_DURATIONS, MAX_RECORDS};
-use thalweg_core::{Offset, PartitionId};
+use thalweg_types::queue::{LOCK_DURATIONS, MAX_RECORDS};
+use thalweg_types::{Offset, PartitionId};
 
 /// The settings of a [`Worker`]. All others belong to the queue: see [`Admin::configure_queue`](crate::Admin::configure_queue).
 #[derive(Debug, Clone)]
@@ -113,7 +113,7 @@ impl JobError {
     }
 
     /// The job cannot run yet. The record is delivered again after this pause of at most 24 hours, and this
-    /// delivery does not count. Below feature level 19, the worker reports [`WorkerNotice::NotSnoozed`].
+    /// delivery does not count.
     pub fn snooze(pause: Duration) -> JobError {
         JobError { outcome: proto::Outcome::Snooze, ..JobError::retry_after(pause) }
     }
@@ -222,7 +222,8 @@ impl Worker {
 
     /// Like [`run_until`](Self::run_until), for a handler that computes or uses blocking I/O. It runs on the
     /// runtime's blocking threads, where it cannot be cancelled. After a job timeout or a lost lock, it still
-    /// counts towards the concurrency, and its success counts unless another worker has the job.
+    /// counts towards the concurrency, and its success counts unless the job is locked again. After a timeout,
+    /// the job's next delivery goes to a free handler.
     pub async fn run_blocking_until(
         &self,
         stop: impl Future<Output = ()>,

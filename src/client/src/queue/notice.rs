@@ -4,8 +4,8 @@ use crate::ClientError;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::queue::MAX_PAUSE;
-use thalweg_core::{Offset, PartitionId};
+use thalweg_types::queue::MAX_PAUSE;
+use thalweg_types::{Offset, PartitionId};
 
 /// An event that a worker's operator should know of. See [`Worker::on_notice`](super::Worker::on_notice).
 #[derive(Debug)]
@@ -27,8 +27,6 @@ pub enum WorkerNotice {
     TimedOut(JobPosition),
     /// The queue has refused the outcome of a job.
     NotSettled(JobPosition, ClientError),
-    /// The cluster cannot snooze a job. The job is released with the same pause, so its delivery counts.
-    NotSnoozed(JobPosition, ClientError),
     /// A handler has asked for a pause above the limit, and gets the limit.
     PauseShortened(JobPosition),
 }
@@ -74,9 +72,6 @@ impl fmt::Display for WorkerNotice {
             Self::TimedOut(job) => write!(f, "{job}: the job has timed out"),
             Self::NotSettled(job, error) => {
                 write!(f, "{job} could not be settled, and may run twice: {error}")
-            }
-            Self::NotSnoozed(job, error) => {
-                write!(f, "{job} could not be snoozed, so this delivery counts: {error}")
             }
             Self::PauseShortened(job) => {
                 write!(

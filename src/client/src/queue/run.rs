@@ -7,15 +7,15 @@ use super::settlements::{Finished, Locked, ranges, renewals};
 use super::{Job, JobError, Worker, WorkerNotice};
 use crate::ClientError;
 use crate::proto::work_response::Event;
-use crate::proto::{self, Outcome, Settlement};
+use crate::proto::{self, Settlement};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, OptionFuture};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::queue::MAX_PAUSE;
-use thalweg_core::{ErrorCode, PartitionId, Retriable};
 use thalweg_proto::ApiError;
+use thalweg_types::queue::MAX_PAUSE;
+use thalweg_types::{ErrorCode, PartitionId, Retriable};
 use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
@@ -196,7 +196,7 @@ impl<'a> Run<'a> {
 
     fn answered(&mut self, answer: proto::WorkSettled) -> Result<(), ClientError> {
         if let Some(error) = &answer.error {
-            return self.message_failed(answer.settle_id, ApiError::from_proto(error));
+            return self.message_failed(ApiError::from_proto(error));
         }
         if let Some(sent) = self.renewing.remove(&answer.settle_id) {
             let lost = failures(&answer, &sent).filter(|(_, error)| error.code == ErrorCode::LockLost);
@@ -214,29 +214,18 @@ impl<'a> Run<'a> {
     }
 
     /// Handles an error that concerns all settlements of a message.
-    fn message_failed(&mut self, settle_id: u64, error: ApiError) -> Result<(), ClientError> {
-        if error.retriable() != Retriable::No {
-            // Another broker may reach the coordinator.
-            self.link = None;
-            return Ok(());
-        }
-        let Some(snoozes) = self.unanswered.remove(&settle_id).filter(|sent| sent.iter().all(is_snooze))
-        else {
+    fn message_failed(&mut self, error: ApiError) -> Result<(), ClientError> {
+        if error.retriable() == Retriable::No {
             return Err(error.into());
-        };
-        snoozes.iter().for_each(|snooze| self.settlement_failed(snooze, &error));
+        }
+        // Another broker may reach the coordinator.
+        self.link = None;
         Ok(())
     }
 
-    fn settlement_failed(&mut self, settlement: &Settlement, error: &ApiError) {
+    fn settlement_failed(&self, settlement: &Settlement, error: &ApiError) {
         for locked in Locked::all_of(settlement) {
-            if is_snooze(settlement) && error.code != ErrorCode::LockLost {
-                self.worker.notify(WorkerNotice::NotSnoozed(locked.at.clone(), error.clone().into()));
-                let pause = Duration::from_millis(settlement.duration_ms().into());
-                self.finished.push((locked, Err(JobError::retry_after(pause))));
-            } else {
-                self.worker.notify(WorkerNotice::NotSettled(locked.at, error.clone().into()));
-            }
+            self.worker.notify(WorkerNotice::NotSettled(locked.at, error.clone().into()));
         }
     }
 
@@ -267,10 +256,7 @@ impl<'a> Run<'a> {
         let free = (idle as u64).min(self.jobs_left) as usize;
         let mut credit = free.saturating_sub(self.credit);
         self.credit += credit;
-        // A broker that does not know snoozes refuses their whole message.
-        let (snoozes, others): (Vec<_>, Vec<_>) =
-            ranges(std::mem::take(&mut self.finished)).into_iter().partition(is_snooze);
-        for some in others.chunks(MAX_SETTLEMENTS).chain(snoozes.chunks(MAX_SETTLEMENTS)) {
+        for some in ranges(std::mem::take(&mut self.finished)).chunks(MAX_SETTLEMENTS) {
             self.last_settle_id += 1;
             self.unanswered.insert(self.last_settle_id, some.to_vec());
             link.send(self.last_settle_id, some, std::mem::take(&mut credit));
@@ -303,10 +289,6 @@ impl<'a> Run<'a> {
             link.send(self.last_settle_id, some, 0);
         }
     }
-}
-
-fn is_snooze(settlement: &Settlement) -> bool {
-    settlement.outcome() == Outcome::Snooze
 }
 
 /// The settlements of a message that have failed, with their errors.

@@ -2,8 +2,8 @@
 
 use super::{JobError, JobPosition};
 use crate::proto;
-use thalweg_core::queue::{MAX_PAUSE, MAX_REASON_BYTES};
-use thalweg_core::{Offset, PartitionId};
+use thalweg_types::queue::{MAX_PAUSE, MAX_REASON_BYTES};
+use thalweg_types::{Offset, PartitionId};
 
 /// A locked record. The order puts the records of one lock together.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::batch::{BatchError, BatchIter};
-use thalweg_core::follower_reads::STAY_AT_LEADER;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId, TopicName, TopicPartition};
-use thalweg_proto::{ApiError, Detail};
+use thalweg_proto::ApiError;
+use thalweg_types::batch::{BatchError, BatchIter};
+use thalweg_types::follower_reads::STAY_AT_LEADER;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId, TopicName, TopicPartition};
 use tokio::time::Instant;
 
 pub(super) type Key = (TopicName, PartitionId);
@@ -367,20 +367,6 @@ impl Assignments {
                 tracing::warn!(topic = %key.0, partition = %key.1, %error, "records cannot be read; retrying");
             }
             return Accepted::Refused(key, error);
-        }
-        // An older broker that forwards skips deleted records by itself. The leader would refuse the offset.
-        if let Some(skipped) = &data.skipped {
-            let log_start = Offset(skipped.next_offset);
-            let high_watermark = log_start.max(Offset(data.high_watermark));
-            let range = Detail::OffsetRange {
-                requested: assignment.next,
-                log_start,
-                high_watermark,
-                parted_at: None,
-            };
-            let error =
-                ApiError::new(ErrorCode::OffsetOutOfRange, "records were deleted before they were read");
-            return Accepted::Refused(key, error.with_detail(range));
         }
         let bytes = match &data.data {
             Some(Data::RecordBatches(bytes)) => bytes.clone(),

@@ -1,8 +1,8 @@
 use super::*;
-use thalweg_core::ErrorCode;
-use thalweg_core::Timestamp;
-use thalweg_core::batch::{BatchBuilder, ProducerStamp};
-use thalweg_core::compression::Compression;
+use thalweg_types::ErrorCode;
+use thalweg_types::Timestamp;
+use thalweg_types::batch::{BatchBuilder, ProducerStamp};
+use thalweg_types::compression::Compression;
 
 fn key() -> Key {
     (TopicName::new("t").unwrap(), PartitionId(0))
@@ -51,7 +51,7 @@ fn offsets(chunk: &Chunk) -> Vec<(i64, Vec<u8>)> {
         lent.push((record.offset.get(), record.value.unwrap().to_vec()));
     }
     let mut called = Vec::new();
-    let each = |record: thalweg_core::batch::RecordView<'_>| {
+    let each = |record: thalweg_types::batch::RecordView<'_>| {
         called.push((record.offset.get(), record.value.unwrap().to_vec()));
     };
     chunk.for_each_record(&mut Vec::new(), each).unwrap();

@@ -4,8 +4,8 @@ use crate::proto;
 use std::collections::VecDeque;
 use std::fmt;
 use std::ops::Range;
-use thalweg_core::topic_changes::Skipped;
-use thalweg_core::{Offset, PartitionId, TopicName, TopicPartition};
+use thalweg_types::topic_changes::Skipped;
+use thalweg_types::{Offset, PartitionId, TopicName, TopicPartition};
 
 /// The largest number of changes that are kept until the application takes them.
 const MAX_KEPT: usize = 1000;

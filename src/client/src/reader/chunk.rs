@@ -1,11 +1,11 @@
 //! [`Chunk`]: whole batches of one partition, as they are stored.
 
 use bytes::Bytes;
-use thalweg_core::batch::{
+use thalweg_types::batch::{
     BatchError, BatchIter, BatchRef, HEADER_LEN, RecordView, Records, RecordsPosition,
 };
-use thalweg_core::compression::Compression;
-use thalweg_core::{Offset, PartitionId, TopicName};
+use thalweg_types::compression::Compression;
+use thalweg_types::{Offset, PartitionId, TopicName};
 
 /// The largest decompressed size of one batch, in bytes.
 const MAX_INFLATED: usize = 64 << 20;

@@ -2,9 +2,9 @@
 
 use super::assignments::Key;
 use crate::ClientError;
-use thalweg_core::batch::BatchError;
-use thalweg_core::{ErrorCode, Offset, PartitionId, TopicName, TopicPartition};
 use thalweg_proto::ApiError;
+use thalweg_types::batch::BatchError;
+use thalweg_types::{ErrorCode, Offset, PartitionId, TopicName, TopicPartition};
 
 /// Why a partition cannot be read. The reader's other partitions continue.
 #[derive(Debug, Clone, thiserror::Error)]

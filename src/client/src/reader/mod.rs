@@ -30,11 +30,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use thalweg_core::backoff::Backoff;
-use thalweg_core::follower_reads::STAY_AT_LEADER;
-use thalweg_core::topic_changes::KnownTopic;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId, TopicName, TopicPartition};
 use thalweg_proto::{ApiError, Detail};
+use thalweg_types::backoff::Backoff;
+use thalweg_types::follower_reads::STAY_AT_LEADER;
+use thalweg_types::topic_changes::KnownTopic;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId, TopicName, TopicPartition};
 use tokio::time::{Instant, Sleep};
 use topic_watch::TopicWatch;
 
@@ -110,7 +110,7 @@ impl Default for ReaderConfig {
 /// ```no_run
 /// # async fn example(client: thalweg_client::Client) -> Result<(), Box<dyn std::error::Error>> {
 /// use thalweg_client::{ReaderConfig, Start};
-/// use thalweg_core::{Offset, PartitionId};
+/// use thalweg_types::{Offset, PartitionId};
 ///
 /// let mut reader = client.reader(ReaderConfig::default()).await?;
 /// reader.assign("orders", PartitionId(0), Start::Offset(Offset(1_000))).await?;
@@ -500,7 +500,7 @@ impl PartitionReader {
                     self.pause_search();
                 }
             }
-            _ if error.retriable() != thalweg_core::Retriable::No => {
+            _ if error.retriable() != thalweg_types::Retriable::No => {
                 tracing::debug!(topic = %key.0, partition = %key.1, %error, "fetch refused; it is tried again");
                 self.retry(key, error.into());
             }

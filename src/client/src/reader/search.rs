@@ -13,8 +13,8 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use thalweg_core::{ErrorCode, TopicId, TopicPartition};
 use thalweg_proto::ApiError;
+use thalweg_types::{ErrorCode, TopicId, TopicPartition};
 use tokio::time::Instant;
 
 /// A running search.

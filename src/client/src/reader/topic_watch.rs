@@ -15,8 +15,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use thalweg_core::backoff::Backoff;
-use thalweg_core::{Offset, PartitionId, TopicName};
+use thalweg_types::backoff::Backoff;
+use thalweg_types::{Offset, PartitionId, TopicName};
 use tokio::time::{Instant, timeout};
 use tonic::{Status, Streaming};
 

@@ -29,7 +29,7 @@ impl Traced {
 
 impl Service<Request<Body>> for Traced {
     type Response = Response<Body>;
-    type Error = tonic::transport::Error;
+    type Error = tonic::Status;
     type Future = <BrokerChannel as Service<Request<Body>>>::Future;
 
     fn poll_ready(

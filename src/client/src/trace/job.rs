@@ -1,14 +1,13 @@
 //! The span `process TOPIC` of a worker's job.
 
+use super::propagation::{extract, sender_in};
 use super::{TRACEPARENT, TRACESTATE, messaging, operation_type, parse_bytes, partition_id};
 use crate::{Client, Job, JobError};
-use opentelemetry::trace::{
-    FutureExt, Link, SpanBuilder, SpanContext, SpanKind, Status, TraceContextExt, Tracer,
-};
+use opentelemetry::trace::{FutureExt, Link, SpanBuilder, SpanContext, SpanKind, Status, TraceContextExt};
 use opentelemetry::{Context, ContextGuard, KeyValue};
 use std::time::{Duration, SystemTime};
-use thalweg_core::delay::DUE_HEADER;
-use thalweg_core::queue::REDRIVE_HEADER;
+use thalweg_types::delay::DUE_HEADER;
+use thalweg_types::queue::REDRIVE_HEADER;
 
 /// The age from which a job no longer joins the trace of its sender.
 const LONG_WAIT: Duration = Duration::from_secs(600);
@@ -39,24 +38,23 @@ pub(crate) struct JobSpan(Context);
 
 impl JobSpan {
     /// Starts a span that links to the record's sender. It is also the sender's child, unless the job has waited
-    /// long. `None` without a tracer.
+    /// long. The rest of the record's context, such as its baggage, always applies. `None` without a tracer.
     pub(crate) fn begin(client: &Client, queue: &str, job: &Job) -> Option<JobSpan> {
-        let tracing = client.tracing().0.as_ref()?;
-        let sender = job.trace_context();
-        let parent = match sender.clone() {
-            Some(sender) if tracing.propagates && !job.has_waited_long() => {
-                Context::current().with_remote_span_context(sender)
-            }
-            _ => Context::current(),
-        };
+        let tracing = client.tracing();
+        if !tracing.is_on() {
+            return None;
+        }
+        let current = Context::current();
+        let sent = extract(&current, job.record.stored_headers().map(|header| (header.key, header.value)));
+        let sender = sender_in(&sent, &current).or_else(|| job.trace_context());
+        let parent = if job.has_waited_long() { &current } else { &sent };
         let builder = SpanBuilder::from_name(format!("process {}", job.topic))
             .with_kind(SpanKind::Consumer)
             .with_links(Vec::from_iter(sender.map(Link::with_context)));
         // The handler also gets a span that is not sampled, so that its own spans follow this decision.
-        let context = parent.with_span(tracing.tracer.build_with_context(builder, &parent));
+        let context = sent.with_span(tracing.start_even_if_unrecorded(builder, parent)?);
         let span = context.span();
         if span.is_recording() {
-            span.set_attributes(tracing.server.iter().cloned());
             span.set_attributes(messaging("process", &job.topic));
             span.set_attributes([
                 operation_type("process"),

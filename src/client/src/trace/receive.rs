@@ -1,12 +1,13 @@
 //! Spans of reading: `poll TOPIC` for received records, and `process TOPIC` for the processing of one record.
 
+use super::propagation::{extract, sender_in};
 use super::{Tracing, context_of, messaging, operation_type, partition_id};
 use crate::consumer::ConsumerRecord;
 use crate::reader::Chunk;
 use opentelemetry::trace::{Link, Span, SpanBuilder, SpanContext, SpanKind, TraceContextExt};
 use opentelemetry::{Context, KeyValue};
 use std::time::SystemTime;
-use thalweg_core::{PartitionId, TopicName};
+use thalweg_types::{PartitionId, TopicName};
 
 /// The most links of one span.
 const MAX_LINKS: usize = 128;
@@ -98,14 +99,20 @@ impl ConsumerRecord {
 }
 
 /// Starts a span `process TOPIC` for one record. It is a child of the current span, and is linked to the span
-/// that sent the record. Without a tracer this returns the current context. See
-/// [`Consumer::process_span`](crate::Consumer::process_span).
+/// that sent the record. The result also has the rest of the record's context, such as its baggage. Without a
+/// tracer this returns the current context. See [`Consumer::process_span`](crate::Consumer::process_span).
 pub(crate) fn process(who: Receiver<'_>, record: &ConsumerRecord) -> Context {
     let current = Context::current();
+    if !who.tracing.is_on() {
+        return current;
+    }
+    let sent = extract(&current, record.headers.iter().map(|header| (&*header.key, header.value.as_deref())));
+    let sender =
+        sender_in(&sent, &current).filter(SpanContext::is_sampled).or_else(|| record.trace_context());
     let builder = SpanBuilder::from_name(format!("process {}", record.topic))
         .with_kind(SpanKind::Consumer)
-        .with_links(record.trace_context().map(Link::with_context).into_iter().collect());
-    let Some(mut span) = who.tracing.start(builder, &current) else { return current };
+        .with_links(Vec::from_iter(sender.map(Link::with_context)));
+    let Some(mut span) = who.tracing.start_even_if_unrecorded(builder, &current) else { return current };
     span.set_attributes(messaging("process", record.topic.as_str()));
     span.set_attribute(operation_type("process"));
     span.set_attribute(partition_id(record.partition));
@@ -114,5 +121,5 @@ pub(crate) fn process(who: Receiver<'_>, record: &ConsumerRecord) -> Context {
     if let Some(group) = who.group {
         span.set_attribute(KeyValue::new("messaging.consumer.group.name", group.to_owned()));
     }
-    current.with_span(span)
+    sent.with_span(span)
 }

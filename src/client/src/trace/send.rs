@@ -1,20 +1,19 @@
 //! The span `send TOPIC` of one record. It lasts from `send` to the record's outcome.
 
-use super::{TRACEPARENT, TRACESTATE, Tracing, context_of, messaging, operation_type, partition_id, to_wire};
+use super::{Tracing, context_of, messaging, operation_type, partition_id, to_wire};
 use crate::producer::{DeliveryError, ProducerRecord, RecordMetadata, SendError};
 use crate::proto;
 use opentelemetry::trace::{Span, SpanBuilder, SpanContext, SpanKind, Status, TraceContextExt};
 use opentelemetry::{Context, KeyValue};
 use std::sync::Arc;
-use thalweg_core::Offset;
-use thalweg_core::batch::{HEADER_LEN, Header, record_size_bound};
+use thalweg_types::Offset;
 use tokio::sync::OwnedSemaphorePermit;
 
 /// The span of one sent record. It ends with the record's outcome, or when the last copy is dropped.
 #[derive(Debug, Clone)]
 pub(crate) struct SendSpan {
     span: Context,
-    /// The context for other processes. `None` if the span is not sampled or contexts are not propagated.
+    /// The context for the broker. `None` if the span is not sampled or contexts are not propagated.
     wire: Option<proto::TraceContext>,
     /// Releases the permit with the last copy.
     _open: Option<Arc<OwnedSemaphorePermit>>,
@@ -54,24 +53,9 @@ impl SendSpan {
         Some(SendSpan { span: current.with_span(span), wire, _open: Some(Arc::new(open)) })
     }
 
-    /// The record's headers, followed by the trace context. No context is added if the application has set
-    /// one itself, if the context is not propagated, or if the record would exceed `max_size`.
-    pub(crate) fn headers<'a>(&'a self, record: &ProducerRecord<'a>, max_size: usize) -> Vec<Header<'a>> {
-        let own = record.headers.iter().any(|header| header.key == TRACEPARENT.as_bytes());
-        let mut headers = record.headers.to_vec();
-        let Some(wire) = self.wire.as_ref().filter(|_| !own) else { return headers };
-        let header = |name: &'static str, value: &'a str| Header {
-            key: name.as_bytes(),
-            value: Some(value.as_bytes()),
-        };
-        headers.push(header(TRACEPARENT, &wire.traceparent));
-        if !wire.tracestate.is_empty() {
-            headers.push(header(TRACESTATE, &wire.tracestate));
-        }
-        if HEADER_LEN + record_size_bound(record.key, record.value, &headers) > max_size {
-            headers.truncate(record.headers.len());
-        }
-        headers
+    /// The caller's context, with this span.
+    pub(super) fn context(&self) -> &Context {
+        &self.span
     }
 
     /// The context to send with a batch whose first traced record is this one. `None` if the context is not
@@ -135,47 +119,9 @@ impl SendSpan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::trace::{MAX_OPEN_SENDS, parse};
+    use crate::trace::MAX_OPEN_SENDS;
     use opentelemetry::global::BoxedTracer;
     use opentelemetry::trace::noop::NoopTracer;
-
-    const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
-
-    fn names<'a>(headers: &[Header<'a>]) -> Vec<&'a str> {
-        headers.iter().map(|header| std::str::from_utf8(header.key).unwrap()).collect()
-    }
-
-    #[test]
-    fn the_trace_context_follows_the_records_own_headers() {
-        let span = SendSpan::of(parse(PARENT, "a=1").unwrap());
-        let own = [Header { key: b"mine", value: None }];
-        let record = ProducerRecord::new("t").headers(&own);
-        let headers = span.headers(&record, 1 << 20);
-        assert_eq!(names(&headers), ["mine", TRACEPARENT, TRACESTATE]);
-        assert_eq!(headers[1].value, Some(PARENT.as_bytes()));
-        let plain = SendSpan::of(parse(PARENT, "").unwrap());
-        assert_eq!(names(&plain.headers(&record, 1 << 20)), ["mine", TRACEPARENT]);
-    }
-
-    #[test]
-    fn the_applications_own_traceparent_is_kept() {
-        let span = SendSpan::of(parse(PARENT, "a=1").unwrap());
-        let own = [Header { key: TRACEPARENT.as_bytes(), value: Some(b"anything") }];
-        let record = ProducerRecord::new("t").headers(&own);
-        assert_eq!(span.headers(&record, 1 << 20), own);
-        let untold = SendSpan { wire: None, ..span };
-        assert!(untold.headers(&ProducerRecord::new("t"), 1 << 20).is_empty());
-        assert!(untold.batch_context().is_none());
-    }
-
-    #[test]
-    fn a_trace_context_never_makes_a_record_too_large() {
-        let span = SendSpan::of(parse(PARENT, "a=1").unwrap());
-        let value = [0; 900];
-        let record = ProducerRecord::new("t").value(&value);
-        assert!(span.headers(&record, 1_000).is_empty());
-        assert_eq!(span.headers(&record, 2_000).len(), 2);
-    }
 
     #[test]
     fn the_number_of_open_spans_is_limited() {

@@ -2,7 +2,7 @@
 
 use crate::{ConfigError, ProducerConfig};
 use std::time::Duration;
-use thalweg_core::transaction::TransactionalId;
+use thalweg_types::transaction::TransactionalId;
 
 /// Settings of a [`TransactionalProducer`](super::TransactionalProducer). The name of Kafka's setting stands
 /// in parentheses.

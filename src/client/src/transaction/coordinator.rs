@@ -12,10 +12,10 @@ use crate::{Client, ClientError, DeliveryError, Isolation, Start, proto};
 use proto::TransactionOutcome as Outcome;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::backoff::Backoff;
-use thalweg_core::batch::BatchHeader;
-use thalweg_core::{ErrorCode, Offset, TopicPartition};
 use thalweg_proto::ApiError;
+use thalweg_types::backoff::Backoff;
+use thalweg_types::batch::BatchHeader;
+use thalweg_types::{ErrorCode, Offset, TopicPartition};
 use tokio::time::Instant;
 
 /// The coordinator of one transactional id.

@@ -3,7 +3,7 @@
 use crate::{ClientError, CommitError, DeliveryError, SendError};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::{ErrorCode, TopicPartition};
+use thalweg_types::{ErrorCode, TopicPartition};
 
 /// Why a call of a transaction failed. The variants differ by what the application does next. The SDK has
 /// already repeated what can be repeated.

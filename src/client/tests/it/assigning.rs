@@ -6,7 +6,7 @@ use super::reading::fill;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_client::{CommitError, Consumer, ConsumerConfig, ConsumerError, OffsetReset, Start, TopicChange};
-use thalweg_core::{ErrorCode, Offset, TopicId, TopicPartition};
+use thalweg_types::{ErrorCode, Offset, TopicId, TopicPartition};
 
 /// A consumer that commits only when the test asks for it.
 async fn assigned(cluster: &Arc<Cluster>, partitions: &[TopicPartition]) -> Consumer {

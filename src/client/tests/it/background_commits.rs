@@ -9,7 +9,7 @@ use super::wire::Wire;
 use proptest::prelude::*;
 use std::time::Duration;
 use thalweg_client::{AbortReason, ProducerRecord, TransactionError, TransactionalProducer};
-use thalweg_core::{ErrorCode, PartitionId};
+use thalweg_types::{ErrorCode, PartitionId};
 
 /// A producer whose commits are undecided after a short time without an answer.
 async fn start_with_short_limit(cluster: &Cluster, wire: &Wire) -> TransactionalProducer {

@@ -10,8 +10,8 @@ use thalweg_client::proto::admin_service_server::{AdminService, AdminServiceServ
 use thalweg_client::proto::cluster_service_server::{ClusterService, ClusterServiceServer};
 use thalweg_client::proto::*;
 use thalweg_client::{Admin, Client, ClientConfig, ClientError, NewTopic};
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
@@ -21,6 +21,8 @@ use tonic::{Request, Response, Status};
 struct State {
     /// Topics by name, with their number of partitions.
     topics: BTreeMap<String, usize>,
+    /// The id of the last request that was to create a topic.
+    last_request_id: String,
     brokers: Vec<i32>,
     coordinators: Vec<i32>,
     controllers: Vec<u64>,
@@ -96,8 +98,9 @@ macro_rules! unsupported {
                 self.change(|state| {
                     let wanted = request.into_inner().topics.remove(0);
                     assert!(!wanted.request_id.is_empty());
-                    if state.topics.contains_key(&wanted.name) {
-                        // Like a cluster that does not know `request_id`.
+                    let is_retry = state.last_request_id == wanted.request_id;
+                    state.last_request_id = wanted.request_id;
+                    if state.topics.contains_key(&wanted.name) && !is_retry {
                         return Err(ErrorCode::TopicAlreadyExists);
                     }
                     let partitions = wanted.partitions.unwrap_or(1) as usize;
@@ -194,6 +197,8 @@ unsupported! {
     elect_leaders(ElectLeadersRequest) -> ElectLeadersResponse;
     list_reassignments(ListReassignmentsRequest) -> ListReassignmentsResponse;
     drain_broker(DrainBrokerRequest) -> DrainBrokerResponse;
+    describe_balancer(DescribeBalancerRequest) -> DescribeBalancerResponse;
+    alter_balancer(AlterBalancerRequest) -> AlterBalancerResponse;
     add_voter(AddVoterRequest) -> AddVoterResponse;
     describe_features(DescribeFeaturesRequest) -> DescribeFeaturesResponse;
     upgrade_features(UpgradeFeaturesRequest) -> UpgradeFeaturesResponse;

@@ -21,9 +21,9 @@ use thalweg_client::proto::producer_service_server::{ProducerService, ProducerSe
 use thalweg_client::proto::transaction_service_server::TransactionServiceServer;
 use thalweg_client::proto::{self, *};
 use thalweg_client::{Client, ClientConfig, Connector, TcpConnector};
-use thalweg_core::batch::BatchIter;
-use thalweg_core::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicId};
 use thalweg_proto::{ApiError, Detail};
+use thalweg_types::batch::BatchIter;
+use thalweg_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicId};
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, mpsc};
 use tokio_stream::Stream;
@@ -72,6 +72,8 @@ pub struct State {
     pub is_behind: bool,
     /// A broker that does not learn about new leaders and cannot reach a coordinator.
     pub cut_off: Option<usize>,
+    /// A broker that the metadata shows as fenced.
+    pub fenced: Option<usize>,
     pub transactions: Transactions,
     /// The version of the metadata.
     pub version: u64,
@@ -359,7 +361,7 @@ impl ConsumerService for Broker {
         let data = (!bytes.is_empty()).then_some(Data::RecordBatches(bytes));
         let (topic, partition) = (asked.topic.clone(), asked.partition);
         let data = PartitionData { topic, partition, next_offset, data, ..Default::default() };
-        Ok(Response::new(FetchResponse { partitions: vec![data] }))
+        Ok(Response::new(FetchResponse { partitions: vec![data], is_filtered: false }))
     }
 
     async fn search(&self, _: Request<SearchRequest>) -> Result<Response<SearchResponse>, Status> {
@@ -592,6 +594,7 @@ impl Broker {
             .map(|(id, endpoint)| proto::Broker {
                 id: id as i32,
                 endpoint: endpoint.clone(),
+                fenced: state.fenced == Some(id),
                 ..Default::default()
             })
             .collect()

@@ -13,9 +13,9 @@ use thalweg_client::{
     ConsumerInterceptor, ConsumerRecord, DeserializeError, OffsetAndMetadata, OffsetReset, RebalanceListener,
     Start, TopicChange, TypedConsumer, serializers,
 };
-use thalweg_core::batch::{BatchBuilder, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, Timestamp, TopicName, TopicPartition};
+use thalweg_types::batch::{BatchBuilder, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 
 pub const LONG: Duration = Duration::from_secs(20);
 

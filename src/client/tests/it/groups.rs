@@ -7,15 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::proto::group_service_server::GroupService;
 use thalweg_client::proto::*;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::state::Partitions;
-use thalweg_core::group::{
-    Attempt, Change, CommittedOffset, Committer, Group, Heartbeat, InstanceId, MemberEpoch, MemberId,
-    Subscription, TopicLookup, TopicSpec,
+use thalweg_group_rules::{
+    Attempt, Change, CommittedOffset, Committer, Group, Heartbeat, TopicLookup, TopicSpec,
 };
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicName};
 use thalweg_proto::ApiError;
+use thalweg_types::group::{InstanceId, MemberEpoch, MemberId, Partitions, Subscription};
+use thalweg_types::{
+    ErrorCode, LeaderEpoch, Offset, PartitionId, Refusal, Timestamp, TopicId, TopicIdPartition, TopicName,
+};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
@@ -245,7 +244,7 @@ impl GroupService for Service {
                     member_epoch: epoch.0,
                     assignment: Some(to_proto(&owned)),
                     heartbeat_interval_ms: 1_000,
-                    session_timeout_ms: None,
+                    ..Default::default()
                 }));
             }
             let _ = tokio::time::timeout_at(until, changed).await;
@@ -346,7 +345,7 @@ impl GroupService for Service {
         let describe = |group_id: &String| {
             let error = (group_id != "g").then(|| ApiError::new(ErrorCode::UnknownGroup, "none").to_proto());
             let group = GroupDescription { group_id: group_id.clone(), ..Default::default() };
-            let group = Some(group).filter(|_| error.is_none());
+            let group = error.is_none().then_some(group);
             GroupResult { group_id: group_id.clone(), group, error }
         };
         let groups = request.get_ref().group_ids.iter().map(describe).collect();
@@ -375,6 +374,13 @@ impl GroupService for Service {
         &self,
         _: Request<DeleteOffsetsRequest>,
     ) -> Result<Response<DeleteOffsetsResponse>, Status> {
+        Err(Status::unimplemented("not in this test"))
+    }
+
+    async fn configure_group(
+        &self,
+        _: Request<ConfigureGroupRequest>,
+    ) -> Result<Response<ConfigureGroupResponse>, Status> {
         Err(Status::unimplemented("not in this test"))
     }
 

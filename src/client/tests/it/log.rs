@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use thalweg_core::ErrorCode;
-use thalweg_core::batch::{BatchIter, Limits, ValidBatch};
+use thalweg_types::ErrorCode;
+use thalweg_types::batch::{BatchIter, Limits, ValidBatch};
 
 #[derive(Default)]
 pub struct Log {

@@ -11,7 +11,7 @@ use thalweg_client::{
     OwnedRecord, Producer, ProducerConfig, ProducerInterceptor, ProducerRecord, RecordMetadata, SendError,
     TypedProducer, serializers,
 };
-use thalweg_core::{ErrorCode, Offset, PartitionId, TopicId};
+use thalweg_types::{ErrorCode, Offset, PartitionId, TopicId};
 
 fn config() -> ProducerConfig {
     ProducerConfig {
@@ -87,6 +87,32 @@ async fn a_leader_hint_is_followed_without_a_pause() {
     let closed = tokio::time::timeout(Duration::from_secs(20), producer.close()).await;
     closed.expect("the producer pauses").unwrap();
     assert_eq!(cluster.lock().logs[0].values().len(), 300);
+}
+
+#[tokio::test]
+async fn a_pause_ends_when_the_leader_is_fenced() {
+    let cluster = Cluster::start(1).await;
+    cluster.faults([Fault::Break]);
+    let pause = Duration::from_secs(600);
+    let config = ProducerConfig { retry_backoff: pause, retry_backoff_max: pause, ..config() };
+    let producer = cluster.client().await.producer(config).await.unwrap();
+    let delivery = send_all(&producer, 1).await.remove(0);
+    let fence = async {
+        while !cluster.lock().faults.is_empty() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        cluster.move_leader(0);
+        // Repeat it, because the pause may not have begun yet.
+        for fenced in [Some(0), None].repeat(200) {
+            cluster.lock().fenced = fenced;
+            cluster.changed();
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::select! {
+        written = delivery => assert_eq!(written.unwrap().offset, Offset(0)),
+        () = fence => panic!("the producer pauses"),
+    }
 }
 
 #[tokio::test]
@@ -201,6 +227,18 @@ async fn records_are_never_written_to_a_deleted_topic_of_the_same_name() {
     cluster.recreate(TopicId([2; 16]), 1);
     assert_eq!(send().await, Offset(0));
     assert_eq!(cluster.lock().refused_by_id, 1, "the producer did not know the new topic");
+}
+
+#[tokio::test]
+async fn a_producer_prefers_metadata_that_the_controllers_have_confirmed() {
+    for cut_off in [0, 1] {
+        let cluster = Cluster::start(1).await;
+        cluster.recreate(TopicId([2; 16]), 1);
+        cluster.lock().outdated = Some((cut_off, TopicId([1; 16])));
+        let producer = cluster.client().await.producer(config()).await.unwrap();
+        producer.send(ProducerRecord::new(TOPIC).key(b"k")).await.unwrap().await.unwrap();
+        assert_eq!(cluster.lock().refused_by_id, 0, "the producer has believed broker {cut_off}");
+    }
 }
 
 #[tokio::test]
@@ -512,7 +550,7 @@ async fn keys_choose_partitions_as_kafka_does() {
     for index in 0..50 {
         let key = format!("key {index}");
         let delivery = producer.send(ProducerRecord::new(TOPIC).key(key.as_bytes())).await.unwrap();
-        let expected = thalweg_core::partitioner::partition_for_key(key.as_bytes(), 7);
+        let expected = thalweg_types::partitioner::partition_for_key(key.as_bytes(), 7);
         assert_eq!(delivery.partition(), expected);
     }
     let first = producer.send(ProducerRecord::new(TOPIC)).await.unwrap().partition();

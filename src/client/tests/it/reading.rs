@@ -9,9 +9,9 @@ use thalweg_client::{
     Client, ClientConfig, OffsetReset, PartitionReader, ProducerConfig, ProducerRecord, ReadError,
     ReaderConfig, Start, TopicChange,
 };
-use thalweg_core::batch::{BatchBuilder, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::{ErrorCode, Offset, PartitionId, Timestamp, TopicId, TopicName};
+use thalweg_types::batch::{BatchBuilder, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::{ErrorCode, Offset, PartitionId, Timestamp, TopicId, TopicName};
 
 pub async fn fill(cluster: &Arc<Cluster>, partitions: i32, count: i64) {
     let config = ProducerConfig { batch_size: 300, ..ProducerConfig::default() };

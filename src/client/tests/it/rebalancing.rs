@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_client::{ConsumerError, Rebalance, RebalanceListener};
-use thalweg_core::{ErrorCode, Offset, TopicPartition};
+use thalweg_types::{ErrorCode, Offset, TopicPartition};
 
 /// The calls to a listener, and what the listener should do.
 #[derive(Default)]

@@ -7,7 +7,7 @@ use thalweg_client::{
     Acks, Client, ClientConfig, ConsumerConfig, Delivery, Header, NewTopic, OffsetCommitter, OffsetReset,
     ProducerConfig, ProducerRecord, ReaderConfig, Start, Token,
 };
-use thalweg_core::{PartitionId, Timestamp};
+use thalweg_types::{PartitionId, Timestamp};
 
 const DELETION: ProducerRecord<'static> =
     ProducerRecord::new("accounts").key(b"customer-7").partition(PartitionId(0)).timestamp(Timestamp(1));

@@ -1,7 +1,7 @@
 //! A gRPC server with several services, for the fake brokers.
 //!
 //! tonic's router would need a feature that the program does not have, and the tests would then compile tonic
-//! again (ADR 24).
+//! again (design/build.md).
 
 use std::collections::HashMap;
 use std::convert::Infallible;

@@ -10,7 +10,7 @@ use thalweg_client::{
     ProducerRecord, ReaderConfig, Start, Transaction, TransactionError, TransactionalProducer,
     TransactionalProducerConfig,
 };
-use thalweg_core::{ErrorCode, Offset, PartitionId, TopicPartition};
+use thalweg_types::{ErrorCode, Offset, PartitionId, TopicPartition};
 
 pub const ID: &str = "copier";
 

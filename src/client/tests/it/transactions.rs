@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use thalweg_client::proto::transaction_service_server::TransactionService;
 use thalweg_client::proto::*;
-use thalweg_core::ErrorCode;
-use thalweg_core::group::Change;
+use thalweg_group_rules::Change;
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
 use tonic::{Request, Response, Status};
 
 /// The number of entries on a page of a list.

@@ -3,8 +3,8 @@
 use arc_swap::ArcSwap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_core::NodeId;
-use thalweg_core::metadata::MetadataImage;
+use thalweg_metadata::MetadataImage;
+use thalweg_types::NodeId;
 
 /// The controllers' addresses, each as `host:port`. Never empty.
 #[derive(Debug)]
@@ -97,9 +97,9 @@ fn distinct(addresses: impl Iterator<Item = Arc<str>>) -> Vec<Arc<str>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::metadata::command::{InitCluster, PutController};
-    use thalweg_core::metadata::{Command, apply};
-    use thalweg_core::{ClusterId, MetadataVersion};
+    use thalweg_metadata::command::{InitCluster, PutController};
+    use thalweg_metadata::{Command, apply};
+    use thalweg_types::{ClusterId, MetadataVersion};
 
     #[test]
     fn configured_addresses_come_before_those_of_the_metadata() {

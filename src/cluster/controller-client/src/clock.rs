@@ -17,9 +17,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
-use thalweg_core::delay::{JumpGuard, TimeRange, WRONG_CLOCK_MS};
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{Clock, Moment, Timestamp};
+use thalweg_types::delay::{JumpGuard, TimeRange, WRONG_CLOCK_MS};
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::{Clock, Moment, Timestamp};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -45,14 +45,13 @@ impl ClockDifference {
     }
 }
 
-/// What the answers to heartbeats have told.
-#[derive(Debug, Clone, Copy, Default)]
+/// The latest values from heartbeat responses.
+#[derive(Debug, Clone, Copy)]
 struct ClockReadings {
-    answered: bool,
-    difference: Option<ClockDifference>,
+    difference: ClockDifference,
     /// What the leading controller's clock would have shown at the start of this process. It is a range because the
     /// answer's travel time is unknown.
-    controller_start: Option<TimeRange>,
+    controller_start: TimeRange,
 }
 
 /// The time of this process, compared with the leading controller's clock.
@@ -61,7 +60,7 @@ pub struct ClusterClock {
     started: Instant,
     /// The steady time at the start, in milliseconds.
     steady_start: AtomicI64,
-    heard: watch::Sender<ClockReadings>,
+    heard: watch::Sender<Option<ClockReadings>>,
     jumps: Mutex<JumpGuard>,
 }
 
@@ -110,8 +109,9 @@ impl ClusterClock {
     /// The time by the machine's clock and by the leading controller's, as far as they certainly differ. For a while after
     /// both have jumped, it also has the time without the jump. `None` until a controller has sent its time.
     pub fn range(&self) -> Option<TimeRange> {
-        let (start, machine, elapsed) =
-            (self.heard.borrow().controller_start?, self.now(), self.elapsed_ms());
+        let start = self.heard.borrow().as_ref()?.controller_start;
+        let machine = self.now();
+        let elapsed = self.elapsed_ms();
         if planted(Bug::DelayTrustsClock) {
             return Some(machine.into());
         }
@@ -148,18 +148,18 @@ impl ClusterClock {
 
     /// The difference to the leading controller's clock. `None` until a controller has sent its time.
     pub fn difference(&self) -> Option<ClockDifference> {
-        self.heard.borrow().difference
+        self.heard.borrow().map(|readings| readings.difference)
     }
 
-    /// Handles the answer to a heartbeat that was sent at `asked`. `controller_time_ms` is the leading
-    /// controller's time, if the answer contains one.
+    /// Compares the clocks. `controller_time_ms` is the leading controller's time in the response to a heartbeat
+    /// that was sent at `asked`. A response without it changes nothing.
     pub fn heard(&self, controller_time_ms: Option<i64>, asked: Instant) {
+        let Some(sent) = controller_time_ms.map(Timestamp) else { return };
         let way = i64::try_from(asked.elapsed().as_millis()).unwrap_or(i64::MAX);
         let within_ms = way / 2 + 1;
-        let theirs = controller_time_ms.map(|theirs| Timestamp(theirs.saturating_add(way / 2)));
-        let difference =
-            theirs.map(|theirs| ClockDifference { ahead_ms: self.now().millis_since(theirs), within_ms });
-        if let Some(theirs) = theirs.filter(|_| self.difference().is_none()) {
+        let theirs = sent.saturating_add_millis(way / 2);
+        let difference = ClockDifference { ahead_ms: self.now().millis_since(theirs), within_ms };
+        if self.difference().is_none() {
             // The machine's clock may have been set since the start, so its difference says nothing about the
             // steady time.
             let ahead_ms = self.steady().millis_since(theirs);
@@ -167,26 +167,19 @@ impl ClusterClock {
                 self.steady_start.fetch_sub(ahead_ms, Ordering::Relaxed);
             }
         }
+        let start = sent.saturating_add_millis(-self.elapsed_ms());
         // The margin is for the rounding of three clocks to milliseconds.
-        let controller_start = controller_time_ms.map(|theirs| {
-            let start = Timestamp(theirs).saturating_add_millis(-self.elapsed_ms());
-            TimeRange {
-                earliest: start.saturating_add_millis(-2),
-                latest: start.saturating_add_millis(way.saturating_add(3)),
-            }
-        });
-        self.heard.send_modify(|heard| {
-            heard.answered = true;
-            heard.controller_start = controller_start.or(heard.controller_start);
-            heard.difference = difference.or(heard.difference);
-        });
+        let controller_start = TimeRange {
+            earliest: start.saturating_add_millis(-2),
+            latest: start.saturating_add_millis(way.saturating_add(3)),
+        };
+        self.heard.send_replace(Some(ClockReadings { difference, controller_start }));
     }
 
-    /// Waits until the clocks are compared, or a controller of an older version has answered without its
-    /// time. Deletion by age waits for this, however long it takes.
+    /// Waits until the clocks are compared. Deletion by age waits for this, however long it takes.
     pub async fn first_comparison(&self) {
         // This cannot fail, because the clock itself holds the sender.
-        let _ = self.heard.subscribe().wait_for(|heard| heard.answered).await;
+        let _ = self.heard.subscribe().wait_for(Option::is_some).await;
     }
 
     /// Like [`first_comparison`](Self::first_comparison), but returns at the latest `most` after the start.
@@ -265,13 +258,5 @@ mod tests {
             clock.heard(Some(100 * HOUR), Instant::now());
             assert_eq!(clock.steady(), Timestamp(100 * HOUR), "{at_start}, then {then}");
         }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_controller_without_a_time_ends_the_wait() {
-        let (_, clock) = clock(HOUR);
-        clock.heard(None, Instant::now());
-        clock.compared(Duration::MAX).await;
-        assert_eq!((clock.difference(), clock.latest().wall), (None, Timestamp(HOUR)));
     }
 }

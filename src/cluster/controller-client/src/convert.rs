@@ -1,14 +1,14 @@
-//! Converts metadata of the domain into messages.
+//! Converts metadata into messages, for controllers and brokers.
 
-use crate::v1;
-use thalweg_core::metadata::{LeadershipId, Position, TopicImage};
-use thalweg_core::{BrokerId, MetadataVersion};
+use thalweg_metadata::{LeadershipId, Position, TopicImage};
+use thalweg_proto::v1;
+use thalweg_types::{BrokerId, MetadataVersion};
 
 /// The complete description of a topic.
 pub fn topic(topic: &TopicImage) -> v1::Topic {
     let partition = |(index, partition): (
-        thalweg_core::PartitionId,
-        &std::sync::Arc<thalweg_core::metadata::PartitionImage>,
+        thalweg_types::PartitionId,
+        &std::sync::Arc<thalweg_metadata::PartitionImage>,
     )| {
         v1::Partition {
             partition: index.get(),

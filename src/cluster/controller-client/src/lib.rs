@@ -1,5 +1,4 @@
-//! Connections of the cluster's services (brokers and coordinators) to the controllers. Other programs do not
-//! need this module: they talk only to brokers.
+//! Connections of the cluster's services (brokers and coordinators) to the controllers.
 //!
 //! ```text
 //!   Controllers     calls: one connection to each controller; any of them forwards to the leader
@@ -12,9 +11,11 @@
 //! When the process ends, its session's connection breaks, so the controllers notice it at once.
 //!
 //! Each service itself decides what it sends: its identity, its registration and the times of its heartbeats.
+#![forbid(unsafe_code)]
 
 mod addresses;
 mod clock;
+pub mod convert;
 mod link;
 mod registration;
 mod session;
@@ -23,7 +24,7 @@ mod watch;
 
 pub use addresses::Addresses;
 pub use clock::{ClockDifference, ClusterClock};
-pub use link::{Controllers, Dial, Repeat, Target, Timing, timed, unreachable, was_not_sent};
+pub use link::{Controllers, Dial, Repeat, Target, Timing, timed, unreachable};
 pub use registration::Registration;
 pub use session::{Session, SessionEvent};
 pub use store::MetadataStore;

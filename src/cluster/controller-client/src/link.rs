@@ -2,27 +2,26 @@
 //! failure to the next one.
 
 use super::addresses::Addresses;
-use crate::net::{AnyResponse, downcast};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::error::Error;
 use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::ErrorCode;
-use thalweg_core::backoff::Backoff;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::codec::MAX_IMAGE_BYTES;
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::codec::MAX_IMAGE_BYTES;
 use thalweg_proto::ApiError;
+use thalweg_proto::calls::{AnyResponse, downcast, was_not_sent};
 use thalweg_proto::error::{ITEM_ERRORS_HEADER, ITEM_ERRORS_IN_RESPONSE};
 use thalweg_proto::internal::v1::controller_service_client::ControllerServiceClient;
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
+use thalweg_types::ErrorCode;
+use thalweg_types::backoff::Backoff;
 use tokio::time::Instant;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
-use tonic::{Code, ConnectError, Request, Status};
+use tonic::{Code, Request, Status};
 
 /// The largest size of a message around a metadata image, in bytes.
 const MESSAGE_SLACK: usize = 64 * 1024;
@@ -148,7 +147,7 @@ impl Controllers {
         self.call_boxed(repeat, within, boxed(make)).await.map(downcast)
     }
 
-    /// Returns the retry loop as a boxed future, so that it is compiled only in this crate (ADR 24).
+    /// Returns the retry loop as a boxed future, so that it is compiled only in this crate.
     fn call_boxed<'a>(
         &'a self,
         repeat: Repeat,
@@ -262,41 +261,11 @@ fn unanswered(address: &str, why: &str) -> ApiError {
 
 /// Whether the status means that the controller cannot answer at the moment.
 pub(super) fn is_unavailable(status: &Status) -> bool {
-    matches!(status.code(), Code::Unavailable | Code::Cancelled | Code::Unknown | Code::DeadlineExceeded)
-}
-
-/// Whether a call was never sent, because there was no connection, or because the connection had closed
-/// before the call's turn.
-pub fn was_not_sent(status: &Status) -> bool {
-    let mut source = status.source();
-    while let Some(error) = source {
-        // Hyper reports a request as canceled if it has not begun to send it.
-        let is_unsent = |error: &hyper::Error| error.is_canceled();
-        if error.is::<ConnectError>() || error.downcast_ref().is_some_and(is_unsent) {
-            return true;
-        }
-        source = error.source();
-    }
-    false
-}
-
-#[cfg(test)]
-mod tests {
-    use super::was_not_sent;
-    use hyper::client::conn::http2;
-    use hyper_util::rt::{TokioExecutor, TokioIo};
-    use tonic::Status;
-    use tonic::body::Body;
-
-    #[tokio::test]
-    async fn a_call_on_a_closed_connection_was_not_sent() {
-        let (ours, _theirs) = tokio::io::duplex(1024);
-        let (mut calls, connection) =
-            http2::handshake(TokioExecutor::new(), TokioIo::new(ours)).await.unwrap();
-        let answer = calls.send_request(hyper::Request::new(Body::empty()));
-        drop(connection);
-        let status = Status::from_error(Box::new(answer.await.unwrap_err()));
-        assert!(was_not_sent(&status), "{status:?}");
-        assert!(!was_not_sent(&Status::cancelled("by the other side")));
-    }
+    // Only a status of the transport has a source. A stream that is reset has the code INTERNAL.
+    let is_broken = status.code() == Code::Internal && std::error::Error::source(status).is_some();
+    is_broken
+        || matches!(
+            status.code(),
+            Code::Unavailable | Code::Cancelled | Code::Unknown | Code::DeadlineExceeded
+        )
 }

@@ -3,9 +3,9 @@
 use super::link::{Controllers, Repeat};
 use std::future::Future;
 use std::time::Duration;
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::controller_service_client::ControllerServiceClient;
+use thalweg_types::ErrorCode;
 use tokio::time::Instant;
 use tonic::Status;
 use tonic::transport::Channel;

@@ -4,8 +4,9 @@
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use thalweg_core::MetadataVersion;
-use thalweg_core::metadata::MetadataImage;
+use thalweg_metadata::MetadataImage;
+use thalweg_types::MetadataVersion;
+use thalweg_types::feature_level::MIN_SERVING_LEVEL;
 use tokio::sync::watch;
 
 /// Holds the newest metadata image. [`watch_metadata`](super::watch_metadata) publishes new images, and so
@@ -86,7 +87,22 @@ impl MetadataStore {
         self.unsupported.load_full()
     }
 
-    /// Stores that message and wakes the tasks that wait for a version.
+    /// The message for a cluster that is below [`MIN_SERVING_LEVEL`]. A service waits for that level at startup.
+    pub fn level_too_low(&self) -> Option<Arc<String>> {
+        let level = self.image.load().feature_level();
+        // A cluster that is not initialized has no level.
+        if level == 0 || level >= MIN_SERVING_LEVEL {
+            return None;
+        }
+        Some(Arc::new(format!(
+            "the cluster is at feature level {level}, and this version serves clients only from level \
+             {MIN_SERVING_LEVEL} on; upgrade the controllers first, which raise the level when no process older than \
+             0.11 runs; or run \"thalweg cluster features upgrade --level {MIN_SERVING_LEVEL}\" while all processes \
+             run 0.11"
+        )))
+    }
+
+    /// Stores the message of [`unsupported`](Self::unsupported), and wakes the tasks that wait for a version.
     pub(super) fn set_unsupported(&self, reason: String) {
         self.unsupported.store(Some(Arc::new(reason)));
         self.version.send_modify(|_| {});

@@ -4,12 +4,11 @@
 use super::link::{Controllers, is_unavailable};
 use super::store::MetadataStore;
 use std::sync::Arc;
-use thalweg_core::ErrorCode;
-use thalweg_core::MetadataVersion;
-use thalweg_core::metadata::codec::{CodecError, decode_command, decode_image};
-use thalweg_core::metadata::{Continuity, MetadataImage, Position, apply};
+use thalweg_metadata::codec::{CodecError, decode_command, decode_image};
+use thalweg_metadata::{Continuity, MetadataImage, Position, apply};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
+use thalweg_types::{ErrorCode, MetadataVersion};
 use tonic::Status;
 
 #[derive(Debug, thiserror::Error)]
@@ -122,6 +121,9 @@ async fn watch_once(
         store.set_refusal(None);
         link.learn(&image);
         store.publish(Arc::new(image));
+        if is_whole && let Some(reason) = store.level_too_low() {
+            tracing::info!(%reason, "waiting for the controllers to raise the feature level");
+        }
     }
     Ok(())
 }

@@ -9,11 +9,11 @@ use futures_util::stream::FuturesUnordered;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_cluster_logs::retry::{Next, Retryable, retry};
-use thalweg_core::{BrokerId, CoordinatorId, ErrorCode};
+use thalweg_cluster_logs::retry::{Next, Retryable};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::{BrokerId, CoordinatorId, ErrorCode};
 use tokio::time::Instant;
 
 /// How long a partial list waits for shards whose partitions have no leader. A coordinator that has loaded
@@ -33,7 +33,7 @@ pub async fn list(
 ) -> Result<ShardReplies, ApiError> {
     let mut led = BTreeSet::new();
     let mut leaderless = BTreeSet::new();
-    if allow_partial && let Some(topic) = coordinators.engine.metadata.snapshot().topic(topic) {
+    if allow_partial && let Some(topic) = coordinators.local.context.metadata.snapshot().topic(topic) {
         for (shard, state) in topic.partitions() {
             let shards = if state.leader == BrokerId::NONE { &mut leaderless } else { &mut led };
             shards.insert(shard.get());
@@ -43,7 +43,8 @@ pub async fn list(
     let first = (!leaderless.is_empty()).then_some(led);
     let Listed { mut found, mut charge, mut missing, error } =
         list_shards(coordinators, waiting, topic, first, call).await?;
-    let count = coordinators.engine.metadata.image().topic(topic).map_or(0, |topic| topic.partitions.len());
+    let count =
+        coordinators.local.context.metadata.image().topic(topic).map_or(0, |topic| topic.partitions.len());
     let is_partial = !missing.is_empty() && missing.len() < count;
     if let Some(error) = error
         && !(allow_partial && is_partial)
@@ -79,10 +80,10 @@ async fn list_shards(
     call: ListCall<'_>,
 ) -> Result<Listed, ApiError> {
     let until = caller.until();
-    let charge = coordinators.context.answers.charge(0);
+    let charge = coordinators.local.context.answers.charge(0);
     let listed = Listed { found: Vec::new(), charge, missing: BTreeSet::new(), error: None };
     let mut listing = Listing { coordinators, caller, topic, call, until, open, listed };
-    retry(&coordinators.engine, until, &mut listing).await?;
+    coordinators.local.retry(until, &mut listing).await?;
     Ok(listing.listed)
 }
 
@@ -167,7 +168,7 @@ fn open_shards(
     topic: &str,
     open: Option<&BTreeSet<i32>>,
 ) -> (BTreeMap<CoordinatorId, Vec<i32>>, Vec<i32>) {
-    let image = coordinators.engine.metadata.image();
+    let image = coordinators.local.context.metadata.image();
     let mut by_coordinator: BTreeMap<CoordinatorId, Vec<i32>> = BTreeMap::new();
     let mut unserved = Vec::new();
     let shards = image.leases().filter(|(at, _)| at.topic.as_str() == topic);

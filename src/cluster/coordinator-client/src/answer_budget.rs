@@ -1,10 +1,10 @@
 //! The memory that answers about groups take until they are sent. Fetch and Poll share the same budget.
 
 use std::sync::Arc;
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_runtime::byte_budget::{ByteBudget, Charge};
+use thalweg_types::ErrorCode;
 
 /// Answers up to this size in bytes are always allowed. So clients that do not read their answers cannot keep
 /// others from a few offsets.

@@ -1,29 +1,29 @@
 //! A call about one group or one transactional id. It goes to the coordinator that serves the shard, and is
 //! repeated if another coordinator takes over.
 
-use super::exchange::{Answer, Failure, Outcome};
+use super::exchange::{Answer, AttemptError, Outcome};
 use super::streams::Attempt;
 use crate::{CallOutcome, CoordinatorClient};
 use futures_util::future::BoxFuture;
 use std::fmt;
 use std::time::Duration;
-use thalweg_client::trace::to_wire;
 use thalweg_cluster_logs::api::millis;
 use thalweg_cluster_logs::caller::{COORDINATOR_WAIT, Caller, Protocol};
-use thalweg_cluster_logs::retry::{Next, Retryable, retry};
+use thalweg_cluster_logs::retry::{Next, Retryable};
 use thalweg_cluster_logs::trace;
-use thalweg_core::access::{OWNED_BY_OTHER, Operation, Resource};
-use thalweg_core::group::{GroupId, OFFSETS_TOPIC, shard_of};
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::features::VALIDATION_LEVEL;
-use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
-use thalweg_core::transaction::TransactionalId;
-use thalweg_core::{CoordinatorId, ErrorCode, TopicPartition};
+use thalweg_metadata::MetadataImage;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::{ApiError, Detail};
+use thalweg_trace::to_wire;
+use thalweg_types::access::{OWNED_BY_OTHER, Operation, Resource};
+use thalweg_types::group::GroupId;
+use thalweg_types::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use thalweg_types::shard::shard_of;
+use thalweg_types::transaction::TransactionalId;
+use thalweg_types::{CoordinatorId, ErrorCode, TopicPartition};
 use tokio::time::Instant;
 
 /// How long a join or a sync of a classic group waits for the other members. Its client usually gives up
@@ -85,7 +85,7 @@ fn coordinator_of(
     subject: Subject<'_>,
 ) -> Result<(TopicPartition, CoordinatorId), ApiError> {
     let none = |why: String| ApiError::new(ErrorCode::CoordinatorNotAvailable, why);
-    let image = coordinators.engine.metadata.image();
+    let image = coordinators.local.context.metadata.image();
     let shard = subject
         .shard(&image)
         .ok_or_else(|| none(format!("the cluster has no coordinator for {subject} yet; retry")))?;
@@ -121,7 +121,7 @@ pub async fn send(
         give_up,
         may_have_run: false,
     };
-    let result = match retry(&coordinators.engine, give_up, &mut attempts).await {
+    let result = match coordinators.local.retry(give_up, &mut attempts).await {
         Ended::Finally(result) => result,
         Ended::Unavailable(error) => Err(not_available(coordinators, subject, &error)),
     };
@@ -208,15 +208,15 @@ impl Attempts<'_> {
     }
 
     /// Records whether the call may have been executed. Returns whether it may be retried.
-    fn note_failure(&mut self, failure: &Failure) -> bool {
+    fn note_failure(&mut self, failure: &AttemptError) -> bool {
         match failure {
-            Failure::NotSent(error) => can_retry(error),
+            AttemptError::NotSent(error) => can_retry(error),
             // The coordinator may have started the call before it lost the lease.
-            Failure::Rejected(error) => {
+            AttemptError::Rejected(error) => {
                 self.may_have_run |= can_retry(error);
                 can_retry(error)
             }
-            Failure::Unknown(_) => {
+            AttemptError::Unknown(_) => {
                 self.may_have_run = true;
                 self.repeat == Repeat::Safe
             }
@@ -231,13 +231,12 @@ async fn ask_once(
     call: Call,
     until: Instant,
 ) -> Outcome {
-    let (shard, coordinator) = coordinator_of(coordinators, subject).map_err(Failure::NotSent)?;
+    let (shard, coordinator) = coordinator_of(coordinators, subject).map_err(AttemptError::NotSent)?;
     let stores_owner =
-        matches!(&call, Call::Queue(internal::QueueCall { step: Some(Step::Configure(_)), .. }))
-            && coordinators.engine.metadata.image().feature_level() >= VALIDATION_LEVEL;
+        matches!(&call, Call::Queue(internal::QueueCall { step: Some(Step::Configure(_)), .. }));
     let reader = if stores_owner { Some(caller.access.owner()) } else { caller.access.reader() };
     let client_host = caller.host();
-    let tracing = coordinators.engine.replicas.tracing();
+    let tracing = &coordinators.local.context.tracing;
     let is_traced = matches!(call, Call::EndTransaction(_)) && tracing.propagates();
     let trace_context = if is_traced { trace::current(tracing).as_ref().map(to_wire) } else { None };
     let is_from_kafka = caller.protocol == Protocol::Kafka;
@@ -253,10 +252,10 @@ pub fn can_retry(error: &ApiError) -> bool {
 
 /// The error after the last attempt: the last reason, and the coordinator that should serve the subject.
 fn not_available(coordinators: &CoordinatorClient, subject: Subject<'_>, last: &ApiError) -> ApiError {
-    if coordinators.engine.shutdown.is_triggered() {
-        return thalweg_partition::errors::shutting_down();
+    if coordinators.local.context.shutdown.is_triggered() {
+        return thalweg_cluster_logs::errors::shutting_down();
     }
-    let image = coordinators.engine.metadata.image();
+    let image = coordinators.local.context.metadata.image();
     let serving = coordinator_of(coordinators, subject).ok().and_then(|(_, id)| image.coordinator(id));
     let message = format!("no coordinator answered in time: {}", last.message);
     let Some(known) = serving else { return ApiError::new(ErrorCode::CoordinatorNotAvailable, message) };

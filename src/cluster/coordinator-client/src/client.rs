@@ -6,34 +6,32 @@ use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::{BrokerContext, CallFuture, LocalBroker};
-use thalweg_partition::Engine;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_runtime::Dialer;
 
 /// One broker's connections to the coordinators.
 pub struct CoordinatorClient {
-    pub(crate) context: BrokerContext,
-    pub(crate) engine: Arc<Engine>,
+    pub(crate) local: Arc<LocalBroker>,
     pub(crate) streams: CoordinatorStreams,
 }
 
 impl CoordinatorClient {
     /// Creates the client. It connects to a coordinator with the first call.
-    pub fn new(local: &LocalBroker, dialer: Dialer) -> CoordinatorClient {
-        let context = local.context();
+    pub fn new(local: &Arc<LocalBroker>, dialer: Dialer) -> CoordinatorClient {
+        let context = &local.context;
         let streams = CoordinatorStreams::new(
             Arc::clone(&context.metadata),
             dialer,
             Arc::clone(&context.answers),
             context.shutdown.clone(),
         );
-        CoordinatorClient { context, engine: Arc::clone(&local.engine), streams }
+        CoordinatorClient { local: Arc::clone(local), streams }
     }
 }
 
 impl Coordinators for CoordinatorClient {
     fn context(&self) -> &BrokerContext {
-        &self.context
+        &self.local.context
     }
 
     fn call<'a>(

@@ -4,15 +4,13 @@ use crate::{Answer, Repeat, Subject, unexpected_reply};
 use futures_util::future::BoxFuture;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::{BrokerContext, CallFuture};
-use thalweg_core::ErrorCode;
-use thalweg_core::group::GroupId;
-use thalweg_core::metadata::features::QUEUES_LEVEL;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::group::GroupId;
 
 /// The coordinators of a cluster.
 pub trait Coordinators: Send + Sync {
@@ -85,13 +83,6 @@ impl dyn Coordinators {
         group: &GroupId,
         step: Step,
     ) -> Result<(internal::QueueReply, Charge), ApiError> {
-        let level = self.context().metadata.image().feature_level();
-        if (1..QUEUES_LEVEL).contains(&level) {
-            let message = format!(
-                "queues need feature level {QUEUES_LEVEL}; raise it with: thalweg cluster features upgrade"
-            );
-            return Err(ApiError::new(ErrorCode::IncompatibleFeatureLevel, message));
-        }
         // Records that were done or have died again since the first attempt would be delivered once more.
         let repeat = if matches!(step, Step::Reset(_) | Step::RetryDead(_) | Step::DiscardDead(_)) {
             Repeat::Never

@@ -19,11 +19,9 @@ use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use thalweg_client::controllers::MetadataStore;
-use thalweg_client::controllers::was_not_sent;
-use thalweg_core::access::Reader;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::{CoordinatorEpoch, CoordinatorId, ErrorCode, MetadataVersion, TopicPartition};
+use thalweg_controller_client::MetadataStore;
+use thalweg_metadata::MetadataImage;
+use thalweg_proto::calls::was_not_sent;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::coordinator_service_client::CoordinatorServiceClient;
 use thalweg_proto::internal::v1::group_call::Call;
@@ -31,6 +29,8 @@ use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::{ByteBudget, Charge};
 use thalweg_runtime::{BatchHistory, Shutdown};
+use thalweg_types::access::Reader;
+use thalweg_types::{CoordinatorEpoch, CoordinatorId, ErrorCode, MetadataVersion, TopicPartition};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -57,7 +57,7 @@ const IDLE: Duration = Duration::from_secs(60);
 
 /// Why an attempt at a call failed.
 #[derive(Debug, Clone)]
-pub enum Failure {
+pub enum AttemptError {
     /// The call was not executed.
     NotSent(ApiError),
     /// The coordinator answered with this error.
@@ -66,11 +66,13 @@ pub enum Failure {
     Unknown(ApiError),
 }
 
-impl Failure {
+impl AttemptError {
     /// The error for the client.
     pub fn into_error(self) -> ApiError {
         match self {
-            Failure::NotSent(error) | Failure::Rejected(error) | Failure::Unknown(error) => error,
+            AttemptError::NotSent(error) | AttemptError::Rejected(error) | AttemptError::Unknown(error) => {
+                error
+            }
         }
     }
 }
@@ -79,7 +81,7 @@ impl Failure {
 pub type Answer = (Reply, Charge);
 
 /// The result of an attempt.
-pub type Outcome = Result<Answer, Failure>;
+pub type Outcome = Result<Answer, AttemptError>;
 
 /// A call that waits for the stream.
 #[derive(Debug)]
@@ -109,7 +111,7 @@ pub struct QueuedCall {
 
 /// The coordinator at the other end of a stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Target {
+pub struct StreamPeer {
     /// The coordinator's id.
     pub id: CoordinatorId,
     /// The epoch of its registration.
@@ -138,7 +140,7 @@ struct Pending {
 
 /// The task that runs one stream. It owns all state. Callers use it through channels.
 pub struct Exchange {
-    target: Target,
+    target: StreamPeer,
     metadata: Arc<MetadataStore>,
     // The budget for all answers.
     budget: Arc<ByteBudget>,
@@ -163,7 +165,7 @@ enum EndReason {
 impl Exchange {
     /// A stream to `target`. Answers are charged to `budget`. `ended` is set when the stream ends.
     pub fn new(
-        target: Target,
+        target: StreamPeer,
         metadata: Arc<MetadataStore>,
         budget: Arc<ByteBudget>,
         queue: mpsc::Receiver<QueuedCall>,
@@ -272,7 +274,7 @@ impl Exchange {
         }
         // The lease may have moved since the caller looked it up.
         if shard.as_ref().is_some_and(|shard| !holds_lease(&self.metadata.image(), &self.target, shard)) {
-            let _ = answer.send(Err(Failure::NotSent(self.moved_error())));
+            let _ = answer.send(Err(AttemptError::NotSent(self.moved_error())));
             return;
         }
         let is_held = call.is_held();
@@ -304,7 +306,8 @@ impl Exchange {
             if let Some(pending) = self.pending.get(&call.id) {
                 if pending.until <= now {
                     if let Some(pending) = self.pending.remove(&call.id) {
-                        let _ = pending.answer.send(Err(Failure::NotSent(not_sent_in_time(&self.target))));
+                        let _ =
+                            pending.answer.send(Err(AttemptError::NotSent(not_sent_in_time(&self.target))));
                     }
                     continue;
                 }
@@ -330,14 +333,14 @@ impl Exchange {
         for internal::GroupReply { id, error, reply } in answer.replies {
             let Some(pending) = self.pending.remove(&id) else { continue };
             let outcome = match (error, reply) {
-                (Some(error), _) => Err(Failure::Rejected(ApiError::from_proto(&error))),
+                (Some(error), _) => Err(AttemptError::Rejected(ApiError::from_proto(&error))),
                 // Charge the answer here and not in the caller's task: thousands of answers may arrive before
                 // the first caller runs.
                 (None, Some(reply)) => match answer_budget::charge_reply(&self.budget, &reply) {
                     Ok(charge) => Ok((reply, charge)),
-                    Err(error) => Err(Failure::Rejected(error)),
+                    Err(error) => Err(AttemptError::Rejected(error)),
                 },
-                (None, None) => Err(Failure::Rejected(unexpected_reply())),
+                (None, None) => Err(AttemptError::Rejected(unexpected_reply())),
             };
             let _ = pending.answer.send(outcome);
         }
@@ -377,7 +380,8 @@ impl Exchange {
             self.waiting.retain(|call| call.id != id);
             if let Some(pending) = self.pending.remove(&id) {
                 let error = self.moved_error();
-                let failure = if unsent { Failure::NotSent(error) } else { Failure::Unknown(error) };
+                let failure =
+                    if unsent { AttemptError::NotSent(error) } else { AttemptError::Unknown(error) };
                 let _ = pending.answer.send(Err(failure));
             }
         }
@@ -386,7 +390,7 @@ impl Exchange {
 
     fn fail_all(&mut self, reason: &EndReason) {
         let error = match reason {
-            EndReason::Stopping => thalweg_partition::errors::shutting_down(),
+            EndReason::Stopping => thalweg_cluster_logs::errors::shutting_down(),
             EndReason::Idle | EndReason::Deregistered => self.moved_error(),
             EndReason::Broken(status) => {
                 tracing::debug!(coordinator = %self.target.id, ?status, "a stream to a coordinator broke");
@@ -396,14 +400,14 @@ impl Exchange {
         let never_opened = matches!(reason, EndReason::Broken(Some(status)) if was_not_sent(status));
         self.queue.close();
         while let Ok(queued) = self.queue.try_recv() {
-            let _ = queued.answer.send(Err(Failure::NotSent(error.clone())));
+            let _ = queued.answer.send(Err(AttemptError::NotSent(error.clone())));
         }
         let unsent: Vec<u64> = self.waiting.drain(..).map(|call| call.id).collect();
         for (id, pending) in self.pending.drain() {
             let failure = if never_opened || unsent.contains(&id) {
-                Failure::NotSent(error.clone())
+                AttemptError::NotSent(error.clone())
             } else {
-                Failure::Unknown(error.clone())
+                AttemptError::Unknown(error.clone())
             };
             let _ = pending.answer.send(Err(failure));
         }
@@ -418,11 +422,11 @@ impl Exchange {
 }
 
 /// Whether the coordinator has the lease of a shard.
-fn holds_lease(image: &MetadataImage, target: &Target, shard: &TopicPartition) -> bool {
+fn holds_lease(image: &MetadataImage, target: &StreamPeer, shard: &TopicPartition) -> bool {
     image.lease(shard).is_some_and(|lease| lease.coordinator == Some(target.id))
 }
 
-fn stream_broken(target: &Target, status: Option<&Status>) -> ApiError {
+fn stream_broken(target: &StreamPeer, status: Option<&Status>) -> ApiError {
     let why = status.map_or("it ended the stream", |status| status.message());
     ApiError::new(
         ErrorCode::CoordinatorNotAvailable,
@@ -430,12 +434,15 @@ fn stream_broken(target: &Target, status: Option<&Status>) -> ApiError {
     )
 }
 
-fn not_sent_in_time(target: &Target) -> ApiError {
+fn not_sent_in_time(target: &StreamPeer) -> ApiError {
     let message = format!("the call was not sent to coordinator {} in time", target.id);
     ApiError::new(ErrorCode::CoordinatorNotAvailable, message)
 }
 
 /// The error for a reply that does not match its call.
 pub fn unexpected_reply() -> ApiError {
-    thalweg_partition::errors::internal("a coordinator's reply does not match the call", "another version?")
+    thalweg_cluster_logs::errors::internal(
+        "a coordinator's reply does not match the call",
+        "another version?",
+    )
 }

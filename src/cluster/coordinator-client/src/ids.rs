@@ -1,10 +1,9 @@
 //! Checks the ids that consumer groups and queues have in common. Each error names the invalid field.
 
-use thalweg_cluster_logs::BrokerContext;
-use thalweg_cluster_logs::caller::{Caller, max_stored_id_len};
-use thalweg_core::group::ids::MAX_ID_LEN;
-use thalweg_core::group::{GroupId, InstanceId, MemberId};
+use thalweg_cluster_logs::caller::Caller;
 use thalweg_proto::ApiError;
+use thalweg_types::group::ids::{MAX_ID_LEN, MAX_KAFKA_ID_LEN};
+use thalweg_types::group::{GroupId, InstanceId, MemberId};
 
 /// Checks the ids of groups, members and instances against a limit on their bytes.
 #[derive(Debug, Clone, Copy)]
@@ -14,14 +13,12 @@ impl Ids {
     /// The limit of gRPC.
     pub const OF_GRPC: Ids = Ids(MAX_ID_LEN);
 
-    /// The limit for a call that may create a group or a member.
-    pub fn of(context: &BrokerContext, caller: &Caller) -> Ids {
-        Ids(caller.max_id_len(&context.metadata.image()))
-    }
-
     /// The limit for a call about a group that may come from any protocol.
-    pub fn stored(context: &BrokerContext) -> Ids {
-        Ids(max_stored_id_len(&context.metadata.image()))
+    pub const STORED: Ids = Ids(MAX_KAFKA_ID_LEN);
+
+    /// The limit for a call that may create a group or a member.
+    pub fn of(caller: &Caller) -> Ids {
+        Ids(caller.max_id_len())
     }
 
     /// Checks a group id.

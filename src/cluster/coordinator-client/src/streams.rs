@@ -1,20 +1,20 @@
 //! The streams to the coordinators. There is one stream for each coordinator. It is opened when a call needs
-//! it, and opened again after it broke, with growing pauses.
+//! it, and opened again after it broke, with exponential backoff.
 
-use super::exchange::{End, Exchange, Failure, Outcome, QUEUE, QueuedCall, Target};
+use super::exchange::{AttemptError, End, Exchange, Outcome, QUEUE, QueuedCall, StreamPeer};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use thalweg_client::controllers::MetadataStore;
-use thalweg_core::access::Reader;
-use thalweg_core::backoff::doubled;
-use thalweg_core::{CoordinatorId, ErrorCode, TopicPartition};
+use thalweg_controller_client::MetadataStore;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::{ByteBudget, Charge};
 use thalweg_runtime::{Dialer, Shutdown};
+use thalweg_types::access::Reader;
+use thalweg_types::backoff::doubled;
+use thalweg_types::{CoordinatorId, ErrorCode, TopicPartition};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -55,7 +55,7 @@ pub struct CoordinatorStreams {
 #[derive(Debug)]
 struct Slot {
     stream: CoordinatorStream,
-    target: Target,
+    target: StreamPeer,
     failures: u32,
 }
 
@@ -122,9 +122,13 @@ impl CoordinatorStreams {
     /// call.
     pub async fn ask(&self, id: CoordinatorId, attempt: Attempt) -> Outcome {
         let Attempt { shard, client_host, reader, is_from_kafka, until, call, trace_context } = attempt;
+        // A stopping broker still reports the writes that it refuses, so that their transactions cannot commit.
+        if self.shutdown.is_triggered() && !matches!(call, Call::ReportWrites(_)) {
+            return Err(AttemptError::NotSent(thalweg_cluster_logs::errors::shutting_down()));
+        }
         // If the process was suspended, the caller may have given up already, and the call may be outdated.
         if until <= Instant::now() {
-            return Err(Failure::NotSent(cannot_reach(id, "the call waited too long")));
+            return Err(AttemptError::NotSent(cannot_reach(id, "the call waited too long")));
         }
         let bound = match &call {
             call if call.is_held() => &self.held,
@@ -135,12 +139,12 @@ impl CoordinatorStreams {
             _ => &self.calls,
         };
         let Ok(Ok(_permit)) = tokio::time::timeout_at(until, bound.acquire()).await else {
-            return Err(Failure::NotSent(throttled()));
+            return Err(AttemptError::NotSent(throttled()));
         };
         let Some(charge) = self.in_flight.try_charge(call.encoded_len()) else {
-            return Err(Failure::NotSent(throttled()));
+            return Err(AttemptError::NotSent(throttled()));
         };
-        let stream = self.stream_to(id).map_err(Failure::NotSent)?;
+        let stream = self.stream_to(id).map_err(AttemptError::NotSent)?;
         let (answer, answered) = oneshot::channel();
         let number = stream.next_id.fetch_add(1, Ordering::Relaxed);
         let queued_call = QueuedCall {
@@ -158,16 +162,17 @@ impl CoordinatorStreams {
         match tokio::time::timeout_at(until, stream.queue.send(queued_call)).await {
             Ok(Ok(())) => {}
             // The stream ended just before the call was queued.
-            Ok(Err(_)) => return Err(Failure::NotSent(cannot_reach(id, "its stream has ended"))),
-            Err(_) => return Err(Failure::NotSent(throttled())),
+            Ok(Err(_)) => return Err(AttemptError::NotSent(cannot_reach(id, "its stream has ended"))),
+            Err(_) => return Err(AttemptError::NotSent(throttled())),
         }
         let mut cancel = CancelOnDrop { cancels: &stream.cancels, number, is_armed: true };
         match tokio::time::timeout_at(until, answered).await {
             Ok(outcome) => {
                 cancel.is_armed = false;
-                outcome.unwrap_or_else(|_| Err(Failure::Unknown(cannot_reach(id, "its stream has ended"))))
+                outcome
+                    .unwrap_or_else(|_| Err(AttemptError::Unknown(cannot_reach(id, "its stream has ended"))))
             }
-            Err(_) => Err(Failure::Unknown(cannot_reach(id, "it did not answer in time"))),
+            Err(_) => Err(AttemptError::Unknown(cannot_reach(id, "it did not answer in time"))),
         }
     }
 
@@ -176,7 +181,7 @@ impl CoordinatorStreams {
         let registered = image.coordinator(id).filter(|known| !known.fenced);
         let registered =
             registered.ok_or_else(|| cannot_reach(id, "it is not registered, or it is fenced"))?;
-        let target = Target { id, epoch: registered.epoch, endpoint: registered.endpoint.to_string() };
+        let target = StreamPeer { id, epoch: registered.epoch, endpoint: registered.endpoint.to_string() };
         let mut slots = self.slots.lock();
         let mut failures = 0;
         if let Some(slot) = slots.get(&id).filter(|slot| slot.target == target) {
@@ -204,7 +209,8 @@ impl CoordinatorStreams {
         };
         let metadata = Arc::clone(&self.metadata);
         let budget = Arc::clone(&self.answers);
-        let shutdown = self.shutdown.clone();
+        // A stream that is opened after the shutdown carries only reports, and ends with the broker.
+        let shutdown = if self.shutdown.is_triggered() { Shutdown::new() } else { self.shutdown.clone() };
         let exchange = Exchange::new(target.clone(), metadata, budget, queued, cancelled, ended, shutdown);
         tokio::spawn(exchange.run(channel));
         // Forget coordinators that left the cluster.

@@ -4,11 +4,11 @@ use futures_util::future::BoxFuture;
 use std::any::Any;
 use std::fmt::Debug;
 use std::sync::Arc;
-use thalweg_core::access::{Operation, Principal, Reader, Resource, Verdict};
-use thalweg_core::batch::BatchHeader;
-use thalweg_core::{ErrorCode, ProducerId};
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::{Operation, Principal, Reader, Resource, Verdict};
+use thalweg_types::batch::BatchHeader;
+use thalweg_types::{ErrorCode, ProducerId};
 
 /// The permissions of the caller of one call. A clone has the same permissions.
 #[derive(Debug, Clone)]

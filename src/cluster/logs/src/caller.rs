@@ -5,10 +5,8 @@ pub use crate::access::{Access, Permissions};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::LeaseEpoch;
-use thalweg_core::group::ids::{MAX_ID_LEN, MAX_KAFKA_ID_LEN};
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::features::KAFKA_VALUES_LEVEL;
+use thalweg_types::LeaseEpoch;
+use thalweg_types::group::ids::{MAX_ID_LEN, MAX_KAFKA_ID_LEN};
 use tokio::time::Instant;
 
 /// How long to look for a coordinator, unless the call's deadline comes first.
@@ -16,7 +14,7 @@ pub const COORDINATOR_WAIT: Duration = Duration::from_secs(5);
 
 /// Where a call comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Source {
+pub enum CallOrigin {
     /// From a client. The call is forwarded to the partitions' leaders if the client allows it.
     Client,
     /// From another server. The call is served here or refused, and never forwarded again. So no call can
@@ -44,7 +42,7 @@ pub struct Caller {
     /// The address from which it calls, if that is known.
     pub address: Option<IpAddr>,
     /// Whether it is a client or another server.
-    pub source: Source,
+    pub source: CallOrigin,
     /// Its protocol.
     pub protocol: Protocol,
     /// What the client may do.
@@ -56,7 +54,7 @@ pub struct Caller {
     pub timeout: Duration,
     /// Whether the client has declared that it checks the outcome of each item and of each write itself.
     pub checks_items: bool,
-    /// Whether the client gets an error instead of a response with failed items (ADR 60).
+    /// Whether the client gets an error instead of a response with failed items.
     pub fails_on_any_error: bool,
 }
 
@@ -65,7 +63,7 @@ impl Caller {
     pub fn client(access: Access, address: Option<IpAddr>, deadline: Option<Instant>) -> Caller {
         Caller {
             address,
-            source: Source::Client,
+            source: CallOrigin::Client,
             protocol: Protocol::Grpc,
             access,
             deadline,
@@ -77,12 +75,15 @@ impl Caller {
 
     /// Another server. It has checked its client itself.
     pub fn server(lease: Option<LeaseEpoch>, address: Option<IpAddr>, deadline: Option<Instant>) -> Caller {
-        Caller { source: Source::Server { lease }, ..Caller::client(Access::Unlimited, address, deadline) }
+        Caller {
+            source: CallOrigin::Server { lease },
+            ..Caller::client(Access::Unlimited, address, deadline)
+        }
     }
 
-    /// The most bytes of an id that a call of this caller may store in a cluster with this metadata.
-    pub fn max_id_len(&self, image: &MetadataImage) -> usize {
-        if self.protocol == Protocol::Kafka { max_stored_id_len(image) } else { MAX_ID_LEN }
+    /// The most bytes of an id that a call of this caller may store.
+    pub fn max_id_len(&self) -> usize {
+        if self.protocol == Protocol::Kafka { MAX_KAFKA_ID_LEN } else { MAX_ID_LEN }
     }
 
     /// The address as text, for display only. Empty if it is not known.
@@ -121,10 +122,4 @@ impl Caller {
     pub fn until(&self) -> Instant {
         self.cap(Instant::now() + self.timeout)
     }
-}
-
-/// The most bytes of any id in a cluster with this metadata. Administrators can name such ids in every
-/// protocol.
-pub fn max_stored_id_len(image: &MetadataImage) -> usize {
-    if image.feature_level() >= KAFKA_VALUES_LEVEL { MAX_KAFKA_ID_LEN } else { MAX_ID_LEN }
 }

@@ -1,8 +1,8 @@
 //! The settings of a broker that its logs and features need.
 
 use std::time::Duration;
-use thalweg_core::BrokerId;
-use thalweg_core::config::catalogue::MAX_MESSAGE_BYTES;
+use thalweg_types::BrokerId;
+use thalweg_types::config::catalogue::MAX_MESSAGE_BYTES;
 use tokio::time::Instant;
 
 /// The part of a broker's configuration that concerns reads and writes.
@@ -59,8 +59,7 @@ pub const DEFAULT_STREAM_IN_FLIGHT_REQUESTS: usize = 4096;
 pub const DEFAULT_MAX_INFLATED_BYTES: usize = 64 * 1024 * 1024;
 /// The most bytes in the answer to one Fetch.
 pub const DEFAULT_MAX_FETCH_BYTES: usize = 50 * 1024 * 1024;
-/// The most bytes that the answers to Fetch, Poll and calls about groups hold in memory, over all
-/// connections, from the read until they are sent.
+/// The default of [`BrokerLimits::fetch_answers_bytes`].
 pub const DEFAULT_FETCH_ANSWERS_BYTES: usize = 256 * 1024 * 1024;
 /// How many bytes one Fetch reads from one partition if the request does not set a limit.
 pub const DEFAULT_PARTITION_FETCH_BYTES: usize = 1024 * 1024;
@@ -89,9 +88,9 @@ pub struct BrokerLimits {
     pub max_inflated_bytes: usize,
     /// The most bytes in the answer to one Fetch.
     pub max_fetch_bytes: usize,
-    /// The most bytes that the answers to Fetch, Poll and calls about groups hold in memory, over all
-    /// connections, from the read until they are sent. Beyond it, answers carry less data or are refused with
-    /// `THROTTLED`. Small answers about groups are never refused.
+    /// The most bytes of all responses to clients, from the read until they are sent. Streams wait from three
+    /// quarters of it on. Beyond it, unary responses carry less data or are refused with `THROTTLED`. Small
+    /// responses about groups are never refused. Reads for other servers have a second budget of this size.
     pub fetch_answers_bytes: usize,
     /// The most bytes of all fetch sessions of Kafka's clients. One caller gets a quarter. Beyond it, clients
     /// fetch without a session.

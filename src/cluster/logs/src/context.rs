@@ -1,17 +1,21 @@
-//! [`BrokerContext`]: the metadata, the clock and the limits of a broker.
+//! [`BrokerContext`]: the id, the metadata, the clock and the limits of a broker.
 
 use crate::config::LogsConfig;
 use crate::trace::Tracing;
 use std::sync::Arc;
-use thalweg_client::controllers::{ClusterClock, MetadataStore};
-use thalweg_core::topic_changes::KnownTopic;
+use thalweg_controller_client::{ClusterClock, MetadataStore};
+use thalweg_partition::problems::Problems;
 use thalweg_runtime::Shutdown;
 use thalweg_runtime::byte_budget::ByteBudget;
+use thalweg_types::BrokerId;
+use thalweg_types::topic_changes::KnownTopic;
 use tokio::time::Instant;
 
 /// The values that every feature of a broker needs. It gives no access to logs or to other servers.
 #[derive(Debug, Clone)]
 pub struct BrokerContext {
+    /// This broker's id.
+    pub me: BrokerId,
     /// The broker's configuration.
     pub config: Arc<LogsConfig>,
     /// This broker's copy of the cluster's metadata.
@@ -20,6 +24,8 @@ pub struct BrokerContext {
     pub clock: Arc<ClusterClock>,
     /// Limits the bytes of all responses in memory.
     pub answers: Arc<ByteBudget>,
+    /// The problems that `thalweg cluster health` reports for this broker.
+    pub problems: Arc<Problems>,
     /// Triggered when the broker stops.
     pub shutdown: Shutdown,
     /// The broker's tracer.

@@ -48,7 +48,7 @@ pub trait TransactionHook: Send + Sync {
     ///
     /// Errors: `CONCURRENT_TRANSACTIONS` if the previous transaction is not complete at the caller's
     /// deadline; `PRODUCER_FENCED`, `TRANSACTION_TIMED_OUT` or `TRANSACTION_ABORTED` if the transaction has
-    /// ended. In a shared epoch also `INVALID_TRANSACTION_STATE` and `INCOMPATIBLE_FEATURE_LEVEL`.
+    /// ended. In a shared epoch also `INVALID_TRANSACTION_STATE`.
     fn join<'a>(
         &'a self,
         caller: &'a Caller,
@@ -80,7 +80,7 @@ pub trait TransactionHook: Send + Sync {
 pub enum JoinMode {
     /// Each transaction of the producer has its own epoch.
     OwnEpoch,
-    /// The transaction may end without a new epoch, as in Kafka's older protocol (ADR 43).
+    /// The transaction may end without a new epoch, as in Kafka's older protocol.
     SharedEpoch {
         /// Whether the producer must have added the partitions itself.
         only_verifies: bool,

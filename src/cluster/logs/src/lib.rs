@@ -1,5 +1,5 @@
 //! A broker's access to the logs of the whole cluster: it appends to, reads from and looks up offsets of any
-//! partition, whichever broker leads it (ADR 53).
+//! partition, whichever broker leads it (design/broker.md).
 //!
 //! ```text
 //!   features ─► Logs (append, read, offsets) ─┐
@@ -13,9 +13,10 @@
 //! - [`Logs`] is the interface for features, with its contract.
 //! - [`ClusterLogs`] implements it, and serves the calls of clients and other servers.
 //! - [`hooks`] has the traits through which features take part in every write.
-//! - [`LocalBroker`] is for features that keep state at a partition's leader. It has this broker's replicas,
-//!   and [`at_leader`](LocalBroker::at_leader).
-//! - [`testing`] has logs in memory, and the tests of the contract.
+//! - [`selection`] applies filters to records.
+//! - [`BrokerContext`] has this broker's id, metadata, clock and problems.
+//! - [`LocalBroker`] is for features that keep state at a partition's leader. It has this broker's replicas
+//!   ([`LocalPartitions`]), and [`at_leader`](LocalBroker::at_leader).
 #![forbid(unsafe_code)]
 
 mod access;
@@ -31,8 +32,8 @@ pub mod peers;
 mod produce;
 mod read;
 pub mod retry;
+pub mod selection;
 pub mod stream;
-pub mod testing;
 pub mod trace;
 pub mod transaction;
 
@@ -40,10 +41,20 @@ pub use cluster::ClusterLogs;
 pub use context::BrokerContext;
 pub use forward::one_pass::Converted;
 pub use forward::relay;
-pub use local::LocalBroker;
+pub use local::{LocalBroker, LocalPartitions};
 pub use logs::Logs;
+pub use produce::fence::refuse_internal;
+pub use produce::records::check as check_records;
 pub use read::decode;
 pub use read::stored::Fetcher;
+pub use thalweg_partition::problems;
+
+/// The errors that features have in common with reads and writes.
+pub mod errors {
+    pub use thalweg_partition::errors::{
+        another_topic, internal, of_batch, offset_out_of_range, shutting_down, unknown_topic,
+    };
+}
 
 /// Defaults, limits and conversions of the public API's messages, for features whose calls have the same
 /// fields.
@@ -51,12 +62,12 @@ pub mod api {
     pub use crate::forward::skipped_records;
     pub use crate::produce::partial::write_failure;
     pub use crate::produce::request::{
-        DEFAULT_TIMEOUT, MAX_TIMEOUT_MS, allows_any_broker, check_delays_level, check_level, delay_of,
-        has_no_answer, stable_hash,
+        DEFAULT_TIMEOUT, MAX_TIMEOUT_MS, allows_any_broker, delay_of, has_no_answer, stable_hash,
     };
     pub use crate::produce::topic_settings;
     pub use crate::read::fetch::{DEFAULT_ANSWER_BYTES, DEFAULT_MAX_WAIT_MS, MAX_WAIT_MS};
     pub use crate::read::{Format, check_routing, partition_error};
+    pub use thalweg_partition::topic_settings::TopicSettings;
 
     /// A duration in milliseconds, as messages have it. Longer durations become `u32::MAX`.
     pub fn millis(duration: std::time::Duration) -> u32 {
@@ -65,5 +76,5 @@ pub mod api {
 }
 
 /// The future of a call across a crate boundary. It is boxed, so that its code is compiled once, in the crate
-/// that defines it (ADR 24).
+/// that defines it.
 pub type CallFuture<'a, T> = futures_util::future::BoxFuture<'a, Result<T, thalweg_proto::ApiError>>;

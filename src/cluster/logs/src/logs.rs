@@ -2,13 +2,15 @@
 
 use crate::{BrokerContext, CallFuture};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
-use thalweg_core::stored_read::Ends;
-use thalweg_core::{LeaderEpoch, Offset, PartitionId, Timestamp, TopicId};
 use thalweg_partition::{ReadBound, errors};
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::stored_read::Ends;
+use thalweg_types::{LeaderEpoch, Offset, PartitionId, Timestamp, TopicId};
 use tokio::time::Instant;
 
 /// The most partitions of one read or one lookup of offsets.
@@ -38,7 +40,7 @@ pub const MAX_PARTITIONS: usize = 10_000;
 /// - **Permissions.** The calls act for the broker. A feature checks its caller's permissions first.
 /// - **Cancellation.** A dropped read or lookup has no effect. A dropped append may still be written.
 ///
-/// [`testing::contract`](crate::testing::contract) checks an implementation.
+/// `thalweg_memory_logs::contract` checks an implementation.
 pub trait Logs: Send + Sync {
     /// The broker that makes the calls.
     fn context(&self) -> &BrokerContext;
@@ -66,6 +68,22 @@ pub trait Logs: Send + Sync {
 
     /// The log start of a partition, if this broker leads it.
     fn local_log_start(&self, partition: &PartitionRef) -> Option<Offset>;
+
+    /// Whether the controllers may have lost a topic that the metadata lacks, so that its data is set aside.
+    fn may_be_set_aside<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, bool>;
+}
+
+/// Those of `topics` that are deleted. After a loss of metadata, coordinators describe their state in all missing
+/// topics, because only brokers know which of them are set aside.
+pub async fn deleted_topics(logs: &dyn Logs, topics: BTreeSet<&String>) -> BTreeSet<String> {
+    let image = logs.context().metadata.snapshot();
+    let mut deleted = BTreeSet::new();
+    for topic in topics {
+        if image.was_recovered() && image.topic(topic).is_none() && !logs.may_be_set_aside(topic).await {
+            deleted.insert(topic.clone());
+        }
+    }
+    deleted
 }
 
 /// A partition as a caller names it. It need not exist.
@@ -170,6 +188,8 @@ pub struct ReadRequest {
     pub isolation: Isolation,
     /// The replicas that may serve the read.
     pub source: ReadSource,
+    /// Whether the batches that are for one queue are returned. Otherwise they are gaps.
+    pub with_redriven_jobs: bool,
     /// The bytes to wait for.
     pub min_bytes: usize,
     /// The size limit of the response. The first batch is returned whatever its size.
@@ -192,6 +212,7 @@ impl ReadRequest {
             }],
             isolation: Isolation::ReadUncommitted,
             source: ReadSource::Nearest,
+            with_redriven_jobs: false,
             min_bytes: 1,
             max_bytes,
             max_wait: Duration::ZERO,
@@ -223,7 +244,8 @@ pub enum ReadSource {
     Leader,
     /// Only this broker, as the leader: otherwise the result is `NOT_LEADER` or `LEADER_NOT_AVAILABLE`. This
     /// is for readers that track every offset, so markers and aborted records end the wait too. A read of
-    /// 0 bytes returns no batch: it only checks that the log has the position.
+    /// 0 bytes returns no batch: it only checks that the log has the position. Such reads are for coordinators,
+    /// so they use the memory for other servers.
     LocalLeader,
 }
 
@@ -332,7 +354,9 @@ pub enum OffsetQuery {
 pub struct FoundOffset {
     /// The offset. `None` if a lookup by time finds no record.
     pub offset: Option<Offset>,
-    /// The log start. `None` if the leader has an older version, which does not report it.
+    /// The offset after the last acknowledged record, if the leader reports it. It can be above the high watermark.
+    pub acknowledged_end: Option<Offset>,
+    /// The log start, if the leader reports it.
     pub log_start: Option<Offset>,
     /// The epoch of the leader that has answered.
     pub leader_epoch: LeaderEpoch,

@@ -9,12 +9,12 @@ pub use step::{StepSpan, TracedStep};
 use http::HeaderMap;
 use opentelemetry::Context;
 use opentelemetry::trace::{SpanContext, TraceContextExt};
-pub use thalweg_client::trace::Tracing;
-use thalweg_client::trace::{TRACEPARENT, TRACESTATE, parse, parse_bytes, remote};
-use thalweg_core::batch::BatchIter;
 use thalweg_partition::replicas::{Partition, Role};
 use thalweg_partition::trace::AppendSpan;
 use thalweg_proto::v1::{self, produce_request::Payload};
+pub use thalweg_trace::Tracing;
+use thalweg_trace::{TRACEPARENT, TRACESTATE, parse, parse_bytes, remote};
+use thalweg_types::batch::BatchIter;
 
 /// The context in which to serve a unary Produce, if it differs from the current one.
 ///

@@ -1,17 +1,22 @@
 //! What metadata costs with 10,000 to 1,000,000 partitions on 100 brokers: the real commands, snapshots and
-//! comparisons of the controllers, without any records. Run it with
-//! `cargo bench -p thalweg-core --bench metadata`.
+//! comparisons of the controllers, and one plan of the balancer, without any records. Run it with
+//! `cargo bench -p thalweg-metadata`.
 
 use std::time::{Duration, Instant};
-use thalweg_core::metadata::codec::{decode_image, encode_command, encode_image};
-use thalweg_core::metadata::command::{BrokerRef, CreateTopic, InitCluster, PlacementSpec, RegisterBroker};
-use thalweg_core::metadata::image::FEATURE_LEVEL;
-use thalweg_core::metadata::{Command, MetadataImage, apply};
-use thalweg_core::{BrokerId, ClusterId, MetadataVersion, TopicId, TopicName};
+use thalweg_metadata::balance::{BalanceLimits, BrokerLoad, BrokerUsage, Directory, Loads, Usage, plan};
+use thalweg_metadata::codec::{decode_image, encode_command, encode_image};
+use thalweg_metadata::command::{
+    BrokerRef, CreateTopic, DrainBroker, InitCluster, PlacementSpec, RegisterBroker,
+};
+use thalweg_metadata::{Command, MetadataImage, apply};
+use thalweg_types::feature_level::FEATURE_LEVEL;
+use thalweg_types::{BrokerId, ClusterId, MetadataVersion, TopicId, TopicIdPartition, TopicName};
 
 const BROKERS: i32 = 100;
 const PARTITIONS_PER_TOPIC: i32 = 10;
 const REPLICAS: i32 = 3;
+/// The number of replicas that a broker's report lists.
+const LISTED: usize = 1_000;
 
 fn run(image: &mut MetadataImage, command: &Command) {
     let version = MetadataVersion(image.version().get() + 1);
@@ -27,10 +32,15 @@ fn cluster() -> MetadataImage {
     let mut image = MetadataImage::new();
     let init = InitCluster { cluster_id: ClusterId("bench".into()), feature_level: FEATURE_LEVEL };
     run(&mut image, &Command::InitCluster(init));
-    for id in 0..BROKERS {
+    add_brokers(&mut image, 0..BROKERS);
+    image
+}
+
+fn add_brokers(image: &mut MetadataImage, ids: std::ops::Range<i32>) {
+    for id in ids {
         let endpoint = |port| format!("broker-{id}.brokers.thalweg.svc.cluster.local:{port}").parse();
         run(
-            &mut image,
+            image,
             &Command::RegisterBroker(RegisterBroker {
                 id: BrokerId(id),
                 cluster_id: None,
@@ -45,10 +55,9 @@ fn cluster() -> MetadataImage {
                 kafka_endpoints: Vec::new(),
             }),
         );
-        let registered = broker(&image, id);
-        run(&mut image, &Command::UnfenceBroker(registered));
+        let registered = broker(image, id);
+        run(image, &Command::UnfenceBroker(registered));
     }
-    image
 }
 
 fn create(number: u64) -> Command {
@@ -75,7 +84,62 @@ fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
     (work(), begun.elapsed())
 }
 
+/// Reports of skewed topics, whose sizes and rates differ by a factor of 1,000.
+fn reports(image: &MetadataImage) -> Loads {
+    let mut replicas: Vec<Vec<(TopicIdPartition, Usage)>> = vec![Vec::new(); image.brokers().len()];
+    for (number, topic) in image.topics().enumerate() {
+        let bytes = (50 << 30) / (1 + number as u64 % 1_000);
+        for (partition, state) in topic.partitions() {
+            for id in &state.replicas {
+                let rate = if *id == state.leader { bytes / 10_000 } else { 0 };
+                let usage = Usage { bytes, write_rate: rate, read_rate: rate };
+                replicas[id.get() as usize].push((TopicIdPartition { topic: topic.id, partition }, usage));
+            }
+        }
+    }
+    let mut loads = Loads::default();
+    for (id, mut replicas) in (0..).zip(replicas) {
+        replicas.sort_by_key(|(_, usage)| std::cmp::Reverse(usage.bytes));
+        let mut rest = Usage::default();
+        for (_, usage) in replicas.split_off(replicas.len().min(LISTED)) {
+            rest.bytes += usage.bytes;
+            rest.write_rate += usage.write_rate;
+            rest.read_rate += usage.read_rate;
+        }
+        let directories = vec![Directory { capacity: 100 << 40, free: 80 << 40 }];
+        let usage = Some(BrokerUsage { directories, replicas, rest });
+        loads.brokers.insert(BrokerId(id), BrokerLoad { usage, ..BrokerLoad::default() });
+    }
+    loads
+}
+
+fn print_plan(case: &str, image: &MetadataImage) {
+    let loads = reports(image);
+    let (planned, took) = timed(|| plan(image, &loads, &BalanceLimits::default(), Instant::now()));
+    println!("{case:>24} {:>8} {:>7.0} ms", planned.moves.len(), took.as_secs_f64() * 1e3);
+}
+
+fn print_plans() {
+    println!("\n{:>24} {:>8} {:>10}", "100,000 partitions", "moves", "one plan");
+    let mut image = cluster();
+    for number in 0..100_000 / PARTITIONS_PER_TOPIC as u64 {
+        run(&mut image, &create(number));
+    }
+    print_plan("no change", &image);
+    add_brokers(&mut image, BROKERS..BROKERS + 10);
+    print_plan("10 new brokers", &image);
+    for id in 0..BROKERS / 2 {
+        run(&mut image, &Command::DrainBroker(DrainBroker { id: BrokerId(id), cancel: false }));
+    }
+    print_plan("50 draining brokers", &image);
+}
+
 fn main() {
+    print_commands();
+    print_plans();
+}
+
+fn print_commands() {
     println!(
         "{:>10} {:>10} {:>8} {:>8} {:>10} {:>10} {:>10} {:>10} {:>10}",
         "partitions", "B/part.", "create", "delta", "fence", "compare", "encode", "decode", "snapshot"

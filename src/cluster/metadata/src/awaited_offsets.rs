@@ -1,9 +1,8 @@
-//! When the groups of a topic wait for their offsets from the object store (ADR 55).
+//! When the groups of a topic wait for their offsets from the object store (design/tiering.md).
 
-use super::command::Refusal;
 use super::image::{MetadataImage, TopicImage};
-use crate::group::OFFSETS_TOPIC;
-use crate::{ErrorCode, MetadataVersion, PartitionId, TopicPartition};
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::{ErrorCode, MetadataVersion, PartitionId, Refusal, TopicPartition};
 
 /// The reason why groups wait for their saved offsets in a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,11 +1,11 @@
-//! The metadata about restore points, and about a restore from one (ADR 62).
+//! The metadata about restore points, and about a restore from one (design/backup.md).
 
 use super::command::CreateTopic;
 use super::image::{MetadataImage, TopicImage};
-use crate::access::AccessChange;
-use crate::{LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use thalweg_types::access::AccessChange;
+use thalweg_types::{LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicName};
 
 /// The most topics that a restore can choose or leave out.
 pub const MAX_NAMED_TOPICS: usize = 1_000;

@@ -2,24 +2,26 @@
 //! new format.
 
 use super::backup::{BackupState, Restoring};
+use super::balancer_state::BalancerState;
 use super::command::Command;
 use super::counts::PartitionCounts;
 use super::deleted::{DeletedTopic, DeletedTopics, GracePeriod};
-use super::features::FeatureLevels;
 use super::history::Leadership;
-use super::image::{BrokerRegistration, Endpoint, MetadataImage, PartitionImage, TopicImage};
+use super::image::{BrokerRegistration, MetadataImage, PartitionImage, TopicImage};
 use super::invariants::{self, Violation};
 use super::mirror::{MirrorState, TopicMirror};
 use super::shards::{CoordinatorRegistration, ShardLease};
 use crate::access::{AccessImage, StoredAccess};
-use crate::config::{Overrides, TopicConfig};
-use crate::msgpack;
-use crate::{ClusterId, MetadataVersion, NodeId, TopicId, TopicName, TopicPartition};
 use imbl::OrdMap;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use thalweg_types::config::{Overrides, TopicConfig};
+use thalweg_types::feature_level::FeatureLevels;
+use thalweg_types::{
+    ClusterId, Endpoint, MetadataVersion, NodeId, TopicId, TopicName, TopicPartition, msgpack,
+};
 
 /// The first byte of an encoded command.
 pub const COMMAND_FORMAT: u8 = 1;
@@ -29,7 +31,7 @@ pub const IMAGE_FORMAT: u8 = 1;
 /// for the largest explicit assignment, and for ISR changes of [`MAX_PARTITION_CHANGES`] partitions with ten
 /// replicas each.
 ///
-/// [`MAX_PARTITION_CHANGES`]: super::limits::MAX_PARTITION_CHANGES
+/// [`MAX_PARTITION_CHANGES`]: thalweg_types::limits::MAX_PARTITION_CHANGES
 pub const MAX_COMMAND_BYTES: usize = 4 << 20;
 /// The maximum length of an encoded image in bytes. Much more than the limits of the metadata allow.
 pub const MAX_IMAGE_BYTES: usize = 480 << 20;
@@ -86,12 +88,12 @@ pub enum CodecError {
 
 impl CodecError {
     /// The error code for a caller. Retrying never helps, because the bytes do not change.
-    pub const fn code(&self) -> crate::ErrorCode {
+    pub const fn code(&self) -> thalweg_types::ErrorCode {
         match self {
-            CodecError::TooLarge { .. } => crate::ErrorCode::InvalidRequest,
-            CodecError::UnknownFormat { .. } => crate::ErrorCode::Unsupported,
-            CodecError::UnsupportedLevel { .. } => crate::ErrorCode::IncompatibleFeatureLevel,
-            _ => crate::ErrorCode::Internal,
+            CodecError::TooLarge { .. } => thalweg_types::ErrorCode::InvalidRequest,
+            CodecError::UnknownFormat { .. } => thalweg_types::ErrorCode::Unsupported,
+            CodecError::UnsupportedLevel { .. } => thalweg_types::ErrorCode::IncompatibleFeatureLevel,
+            _ => thalweg_types::ErrorCode::Internal,
         }
     }
 }
@@ -171,6 +173,7 @@ fn encode_frame(image: &MetadataImage) -> (Vec<u8>, Vec<u8>) {
             deleted: image.deleted_topics().map(|deleted| StoredDeletedTopic::of(deleted)).collect(),
             backup: &image.backup,
             mirrors: &image.mirrors,
+            balancer: &image.balancer,
         },
     );
     // A map of up to 15 fields begins with one byte, which holds their number.
@@ -248,6 +251,7 @@ pub fn decode_image(bytes: &[u8]) -> Result<MetadataImage, CodecError> {
         deleted,
         backup: stored.backup,
         mirrors: Arc::new(stored.mirrors),
+        balancer: Arc::new(stored.balancer),
     };
     invariants::check(&image)?;
     Ok(image)
@@ -284,6 +288,8 @@ struct StoredImage {
     backup: BackupState,
     #[serde(default)]
     mirrors: MirrorState,
+    #[serde(default)]
+    balancer: BalancerState,
 }
 
 /// The fields of [`StoredImage`] before the topics.
@@ -320,6 +326,8 @@ struct LastFields<'a> {
     backup: &'a BackupState,
     #[serde(skip_serializing_if = "MirrorState::is_empty")]
     mirrors: &'a MirrorState,
+    #[serde(skip_serializing_if = "BalancerState::is_default")]
+    balancer: &'a BalancerState,
 }
 
 fn is_empty(leaderships: &Arc<Vec<Leadership>>) -> bool {

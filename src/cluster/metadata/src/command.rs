@@ -2,18 +2,20 @@
 //! names. So a field must never be renamed, and a new field needs a default.
 
 use super::backup::BackupChange;
+use super::balancer_state::BalancerChange;
 use super::deleted::Deletion;
 use super::history::LeadershipId;
-use super::image::Endpoint;
 use super::mirror::MirrorCommand;
 use super::tier::TierChange;
-use crate::access::{AccessChange, AccessRestore};
-use crate::config::Overrides;
-use crate::{
-    BrokerEpoch, BrokerId, ClusterId, CoordinatorEpoch, CoordinatorId, ErrorCode, LeaderEpoch, LeaseEpoch,
-    MetadataVersion, NodeId, PartitionEpoch, PartitionId, ProducerId, TopicId, TopicName, TopicPartition,
-};
+use crate::access::AccessRestore;
 use serde::{Deserialize, Serialize};
+use thalweg_types::access::AccessChange;
+use thalweg_types::config::Overrides;
+use thalweg_types::{
+    BrokerEpoch, BrokerId, ClusterId, CoordinatorEpoch, CoordinatorId, Endpoint, LeaderEpoch, LeaseEpoch,
+    MetadataVersion, NodeId, PartitionEpoch, PartitionId, ProducerId, Refusal, TopicId, TopicName,
+    TopicPartition,
+};
 
 /// A change of the metadata. Commands are deterministic: the proposer draws random ids and seeds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -89,6 +91,10 @@ pub enum Command {
     Backup(BackupChange),
     /// Changes a mirror or its topics.
     Mirror(MirrorCommand),
+    /// Changes the balancer's state.
+    Balancer(BalancerChange),
+    /// Names all brokers that are alive but very slow. They lose their leaderships and leave the ISRs where that is safe.
+    SetSlowBrokers(Vec<BrokerId>),
 }
 
 /// See [`Command::InitCluster`].
@@ -219,7 +225,7 @@ pub struct AlterTopicConfig {
 pub struct AllocateProducerIds {
     /// The broker that asks.
     pub broker: BrokerRef,
-    /// The number of ids; usually [`super::limits::PRODUCER_ID_BLOCK`].
+    /// The number of ids; usually [`thalweg_types::limits::PRODUCER_ID_BLOCK`].
     pub count: i32,
 }
 
@@ -245,7 +251,7 @@ pub struct AlterPartition {
 pub struct AlterPartitions {
     /// The leader that asks.
     pub broker: BrokerRef,
-    /// At most [`super::limits::MAX_PARTITION_CHANGES`].
+    /// At most [`thalweg_types::limits::MAX_PARTITION_CHANGES`].
     pub changes: Vec<IsrChange>,
 }
 
@@ -269,7 +275,7 @@ pub struct IsrChange {
 pub struct HandOverPartitions {
     /// The leader of the partitions.
     pub broker: BrokerRef,
-    /// At most [`super::limits::MAX_PARTITION_CHANGES`]. Each partition succeeds or fails on its own.
+    /// At most [`thalweg_types::limits::MAX_PARTITION_CHANGES`]. Each partition succeeds or fails on its own.
     pub partitions: Vec<HandOver>,
 }
 
@@ -293,7 +299,7 @@ pub struct HandOver {
 /// See [`Command::ReassignPartitions`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ReassignPartitions {
-    /// At most [`super::limits::MAX_PARTITION_CHANGES`]. Each move succeeds or fails on its own.
+    /// At most [`thalweg_types::limits::MAX_PARTITION_CHANGES`]. Each move succeeds or fails on its own.
     pub moves: Vec<PartitionMove>,
 }
 
@@ -428,7 +434,7 @@ pub struct RefreshedConfig {
 /// See [`Recovery::Elect`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ElectRecovered {
-    /// At most [`super::limits::MAX_PARTITION_CHANGES`].
+    /// At most [`thalweg_types::limits::MAX_PARTITION_CHANGES`].
     pub partitions: Vec<RecoveredPartition>,
 }
 
@@ -529,35 +535,4 @@ pub struct ProducerIdBlock {
     pub first: ProducerId,
     /// The number of ids.
     pub count: i32,
-}
-
-/// The reason why a command was refused.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{message}")]
-pub struct Refusal {
-    /// The error code for the caller. The code defines whether to retry.
-    pub code: ErrorCode,
-    /// The field of the request that caused the refusal, if there is one.
-    pub field: Option<String>,
-    /// A sentence that tells the caller what to do.
-    pub message: String,
-}
-
-impl Refusal {
-    /// A refusal that is not caused by a single field.
-    pub fn new(code: ErrorCode, message: impl Into<String>) -> Refusal {
-        Refusal { code, field: None, message: message.into() }
-    }
-
-    /// A refusal that is caused by one field.
-    pub fn field(code: ErrorCode, field: impl Into<String>, message: impl Into<String>) -> Refusal {
-        Refusal { code, field: Some(field.into()), message: message.into() }
-    }
-
-    pub(super) fn already_applied(index: MetadataVersion, version: MetadataVersion) -> Refusal {
-        Refusal::new(
-            ErrorCode::Internal,
-            format!("the command of version {index} came after version {version}"),
-        )
-    }
 }

@@ -2,9 +2,9 @@
 //! healthy cluster need not visit all partitions.
 
 use super::PartitionImage;
-use crate::BrokerId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use thalweg_types::BrokerId;
 
 /// Numbers of partitions in the whole cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -32,10 +32,6 @@ pub struct BrokerCounts {
     pub leaderships: usize,
     /// Replicas that the broker holds or is getting.
     pub replicas: usize,
-    /// Replicas that the broker holds when all reassignments have ended.
-    pub target_replicas: usize,
-    /// Partitions whose preferred leader the broker is when all reassignments have ended.
-    pub target_preferred: usize,
     /// Replicas that are not in the ISR although the partition has a leader, except those that are being added.
     pub lagging: usize,
 }
@@ -72,13 +68,11 @@ impl PartitionCounts {
         count(&mut self.under_replicated, partition.is_under_replicated());
         count(&mut self.reassigning, partition.is_reassigning());
         count(&mut self.not_preferred, partition.leader != partition.preferred_leader());
-        let (brokers, preferred) = (Arc::make_mut(&mut self.brokers), partition.target_replicas().next());
+        let brokers = Arc::make_mut(&mut self.brokers);
         for id in &partition.replicas {
             let broker = brokers.entry(*id).or_default();
             count(&mut broker.leaderships, partition.leader == *id);
             count(&mut broker.replicas, true);
-            count(&mut broker.target_replicas, !partition.removing.contains(id));
-            count(&mut broker.target_preferred, preferred == Some(*id));
             let must_catch_up = partition.is_online() && !partition.adding.contains(id);
             count(&mut broker.lagging, must_catch_up && !partition.isr.contains(id));
             if broker.replicas == 0 {

@@ -1,12 +1,12 @@
-//! Deleted topics that can still be undeleted (ADR 56).
+//! Deleted topics that can still be undeleted (design/metadata.md).
 
 use super::command::BrokerRef;
 use super::image::{MetadataImage, PartitionImage, TopicImage};
-use super::limits::{MAX_DELETED_PARTITIONS, MAX_DELETED_TOPICS};
-use crate::{BrokerId, MetadataVersion, PartitionId, Timestamp, TopicId, TopicName};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use thalweg_types::limits::{MAX_DELETED_PARTITIONS, MAX_DELETED_TOPICS};
+use thalweg_types::{BrokerId, MetadataVersion, PartitionId, Timestamp, TopicId, TopicName};
 
 /// See [`Command::Deletion`](super::Command::Deletion).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -67,6 +67,33 @@ impl DeletedTopic {
         });
         lost.map(|(index, _)| index).collect()
     }
+
+    /// The number of partitions that could not be undeleted without this broker. Copies on brokers that are down or
+    /// draining do not replace the broker's own, because they may leave too.
+    pub fn copies_needed_on(&self, image: &MetadataImage, id: BrokerId) -> usize {
+        let stays = |other: BrokerId| {
+            other != id && image.broker(other).is_some_and(|broker| !broker.fenced && !broker.draining)
+        };
+        let needs_broker = |partition: &PartitionImage| {
+            if partition.is_isr_unknown() {
+                return partition.replicas.contains(&id);
+            }
+            let copies = partition.complete_copies(image);
+            copies.contains(&id) && !copies.into_iter().any(stays)
+        };
+        self.topic.partitions.iter().filter(|partition| needs_broker(partition)).count()
+    }
+}
+
+/// The obstacle, with its remedy, of a broker that has this many [needed copies](MetadataImage::needed_deleted_copies).
+pub fn drain_obstacle(copies: usize) -> Option<String> {
+    let plural = if copies == 1 { "" } else { "s" };
+    (copies > 0).then(|| {
+        format!(
+            "it has the last copy of {copies} partition{plural} of deleted topics that can still be undeleted; undelete \
+             or purge the topics, or wait until their grace period ends"
+        )
+    })
 }
 
 impl PartitionImage {
@@ -123,6 +150,12 @@ impl MetadataImage {
     /// The topics that can be undeleted, in the order of their deletion.
     pub fn deleted_topics(&self) -> impl ExactSizeIterator<Item = &Arc<DeletedTopic>> {
         self.deleted.by_age.values()
+    }
+
+    /// The number of partitions of deleted topics that could not be undeleted without this broker. Their logs are
+    /// closed, so a drain cannot move them.
+    pub fn needed_deleted_copies(&self, id: BrokerId) -> usize {
+        self.deleted_topics().map(|deleted| deleted.copies_needed_on(self, id)).sum()
     }
 
     /// Whether any topic can be undeleted.

@@ -10,8 +10,8 @@
 //! and increases the epochs.
 
 use super::image::PartitionImage;
-use crate::replication::{default_min_insync, effective_min_insync};
-use crate::{BrokerId, LeaderEpoch, PartitionEpoch};
+use thalweg_types::replication::{default_min_insync, effective_min_insync};
+use thalweg_types::{BrokerId, LeaderEpoch, PartitionEpoch};
 
 /// The configuration and the broker states that an election depends on.
 #[derive(Clone, Copy)]

@@ -13,12 +13,12 @@
 //! ```
 
 use super::command::{BeginLeadership, Response};
-use super::features::OWNERS_LEVEL;
 use super::image::MetadataImage;
-use super::limits::MAX_LEADERSHIPS;
-use crate::MetadataVersion;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use thalweg_types::MetadataVersion;
+use thalweg_types::feature_level::OWNERS_LEVEL;
+use thalweg_types::limits::MAX_LEADERSHIPS;
 
 /// The random id of one leadership of one controller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -1,88 +1,26 @@
 //! The cluster's metadata at one version: an immutable value that is cheap to clone.
 
 use super::backup::{BackupState, Restoring};
+use super::balancer_state::BalancerState;
 use super::counts::PartitionCounts;
 use super::deleted::DeletedTopics;
-use super::features::MIN_INSYNC_LEVEL;
 use super::history::Leadership;
-use super::limits::MAX_HOST_LEN;
 use super::mirror::{MirrorState, TopicMirror};
 pub use super::partition::PartitionImage;
 use super::shards::{CoordinatorRegistration, ShardLease};
 use crate::access::AccessImage;
-use crate::config::{Overrides, TopicConfig};
-use crate::{
-    BrokerEpoch, BrokerId, ClusterId, CoordinatorId, MetadataVersion, NodeId, PartitionId, TopicId,
-    TopicName, TopicPartition,
-};
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-use std::net::Ipv6Addr;
-use std::str::FromStr;
 use std::sync::Arc;
-
-/// The newest feature level that this program supports. A feature level guards new commands and changes to
-/// the effect of existing commands: a cluster at an older level keeps the older behaviour until all services
-/// support the new one. See [`super::features`].
-pub const FEATURE_LEVEL: u16 = 20;
-
-/// The address of a service.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Endpoint {
-    /// A DNS name or an IP address (IPv6 without brackets). 1 to [`MAX_HOST_LEN`] bytes.
-    pub host: String,
-    /// The TCP port, never 0.
-    pub port: u16,
-}
-
-/// The text is not a valid `host:port`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("an endpoint is \"host:port\" with a port from 1 to 65535")]
-pub struct EndpointError;
-
-impl Endpoint {
-    /// Checks the host and the port.
-    pub fn new(host: &str, port: u16) -> Result<Endpoint, EndpointError> {
-        let endpoint = Endpoint { host: host.to_owned(), port };
-        if endpoint.is_valid() { Ok(endpoint) } else { Err(EndpointError) }
-    }
-
-    pub(super) fn is_valid(&self) -> bool {
-        let host = self.host.as_str();
-        let plain =
-            host.bytes().all(|b| b.is_ascii_graphic() && !matches!(b, b':' | b'[' | b']' | b'/' | b'@'));
-        !host.is_empty()
-            && host.len() <= MAX_HOST_LEN
-            && self.port != 0
-            && (plain || host.parse::<Ipv6Addr>().is_ok())
-    }
-}
-
-impl fmt::Display for Endpoint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.host.contains(':') {
-            write!(f, "[{}]:{}", self.host, self.port)
-        } else {
-            write!(f, "{}:{}", self.host, self.port)
-        }
-    }
-}
-
-impl FromStr for Endpoint {
-    type Err = EndpointError;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (host, port) = text.rsplit_once(':').ok_or(EndpointError)?;
-        let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-        if bracketed.is_none() && host.contains(':') {
-            return Err(EndpointError);
-        }
-        Endpoint::new(bracketed.unwrap_or(host), port.parse().map_err(|_| EndpointError)?)
-    }
-}
+use thalweg_types::Endpoint;
+use thalweg_types::config::{Overrides, TopicConfig};
+use thalweg_types::feature_level::MIN_INSYNC_LEVEL;
+use thalweg_types::{
+    BrokerEpoch, BrokerId, ClusterId, CoordinatorId, MetadataVersion, NodeId, PartitionId, TopicId,
+    TopicName, TopicPartition,
+};
 
 /// A broker as described in the metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,7 +50,7 @@ pub struct BrokerRegistration {
     /// holds the log directories that the broker had before. When the broker has all of them again, the data
     /// of the lost partitions is back. At most [`MAX_NEEDED_LOG_DIRS`].
     ///
-    /// [`MAX_NEEDED_LOG_DIRS`]: super::limits::MAX_NEEDED_LOG_DIRS
+    /// [`MAX_NEEDED_LOG_DIRS`]: thalweg_types::limits::MAX_NEEDED_LOG_DIRS
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub needed_log_dirs: Vec<String>,
     /// Whether the broker refuses clients without a credential and rights.
@@ -121,6 +59,9 @@ pub struct BrokerRegistration {
     /// The endpoint of each port for Kafka's protocol.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kafka_endpoints: Vec<Endpoint>,
+    /// Whether the broker is alive but very slow. It leads, and is in an ISR, only where a partition needs it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub slow: bool,
 }
 
 impl BrokerRegistration {
@@ -219,6 +160,7 @@ pub struct MetadataImage {
     pub(super) deleted: DeletedTopics,
     pub(super) backup: BackupState,
     pub(super) mirrors: Arc<MirrorState>,
+    pub(super) balancer: Arc<BalancerState>,
 }
 
 impl MetadataImage {
@@ -310,6 +252,11 @@ impl MetadataImage {
     /// The lease of a shard; `None` if the partition is not a shard.
     pub fn lease(&self, shard: &TopicPartition) -> Option<&ShardLease> {
         self.leases.get(shard)
+    }
+
+    /// The balancer's settings, users' choices of replicas, and the brokers that new partitions avoid.
+    pub fn balancer(&self) -> &BalancerState {
+        &self.balancer
     }
 
     /// Who may do what.

@@ -3,13 +3,13 @@
 
 use super::counts::PartitionCounts;
 use super::image::{MetadataImage, PartitionImage, TopicImage};
-use super::limits::{
+use super::shards::{SHARDED_TOPICS, shards_of};
+use std::collections::{BTreeMap, BTreeSet};
+use thalweg_types::limits::{
     MAX_BROKERS, MAX_CONTROLLERS, MAX_COORDINATORS, MAX_LEADERSHIPS, MAX_NEEDED_LOG_DIRS, MAX_PARTITIONS,
     MAX_PARTITIONS_PER_TOPIC, MAX_REPLICATION_FACTOR, MAX_TOPICS,
 };
-use super::shards::{SHARDED_TOPICS, shards_of};
-use crate::{BrokerId, CoordinatorId, TopicId, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
+use thalweg_types::{BrokerId, CoordinatorId, TopicId, TopicPartition};
 
 /// The image is invalid: no sequence of commands can produce it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -1,4 +1,4 @@
-//! The metadata about mirrors: the links to other clusters, and the topics that they copy (ADR 63).
+//! The metadata about mirrors: the links to other clusters, and the topics that they copy (design/mirror.md).
 //!
 //! ```text
 //!   Copying ──Stop──► Promoting ──Finish──► Promoted ──the mirror is deleted──► Released
@@ -10,16 +10,19 @@
 
 use super::command::CreateTopic;
 use super::image::{MetadataImage, TopicImage};
-use crate::access::AccessRule;
-use crate::config::Overrides;
-use crate::{LeaderEpoch, Offset, PartitionId, ProducerId, Timestamp, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
+use thalweg_types::access::AccessRule;
+use thalweg_types::config::Overrides;
+use thalweg_types::successor::{REPLACED_BY, Successor};
+use thalweg_types::{LeaderEpoch, Offset, PartitionId, ProducerId, Timestamp, TopicId, TopicName};
 
 /// The most mirrors of a cluster.
 pub const MAX_MIRRORS: usize = 16;
+/// The first feature level at which the metadata has the brokers of a mirror's source.
+pub const SOURCE_BROKERS_LEVEL: u16 = 20;
 /// The most warnings that a topic keeps.
 pub const MAX_WARNINGS: usize = 8;
 /// The most aborted transactions that a promoted topic lists.
@@ -30,9 +33,6 @@ pub const MAX_SET_ASIDE: usize = 10_000;
 pub const PROMOTION_EPOCH_STEP: i32 = 1_000;
 /// The highest leader epoch that a source may have. It leaves room for promotions and elections.
 pub const MAX_SOURCE_EPOCH: LeaderEpoch = LeaderEpoch(i32::MAX - 1_000_000);
-
-/// The topic setting that makes a source read-only. Its value is a [`Successor`].
-pub const REPLACED_BY: &str = "mirror.replaced.by";
 
 /// The topic settings that follow the source.
 pub const COPIED_SETTINGS: [&str; 27] = [
@@ -93,6 +93,9 @@ pub struct Mirror {
     pub promoted: Arc<BTreeSet<TopicName>>,
     /// The access rules that it has added.
     pub rules: Arc<BTreeSet<AccessRule>>,
+    /// The addresses that the source has last advertised. They lead to it when its first brokers have been replaced.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub source_brokers: Vec<String>,
 }
 
 /// Why a mirror is paused.
@@ -258,34 +261,6 @@ pub struct AbortedTransaction {
     pub first_offset: Offset,
 }
 
-/// The topic that has replaced a source: the value of [`REPLACED_BY`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Successor {
-    /// The id of its cluster.
-    pub cluster: String,
-    /// Its id.
-    pub topic: TopicId,
-    /// It has accepted no write before this time.
-    pub since: Timestamp,
-}
-
-impl Successor {
-    /// Reads `CLUSTER/TOPIC-ID/MILLISECONDS`.
-    pub fn parse(text: &str) -> Option<Successor> {
-        let mut parts = text.rsplitn(3, '/');
-        let since = Timestamp(parts.next()?.parse().ok()?);
-        let topic = parts.next()?.parse().ok()?;
-        let cluster = parts.next().filter(|cluster| !cluster.is_empty())?.to_owned();
-        Some(Successor { cluster, topic, since })
-    }
-}
-
-impl fmt::Display for Successor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}/{}", self.cluster, self.topic, self.since.as_millis())
-    }
-}
-
 /// See [`Command::Mirror`](super::Command::Mirror).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct MirrorCommand {
@@ -328,6 +303,8 @@ pub enum MirrorChange {
         /// Rules that the mirror has added, and that the source no longer has.
         removed: Vec<AccessRule>,
     },
+    /// Notes the addresses that the source advertises.
+    SetSourceBrokers(Vec<String>),
 }
 
 /// A change of one topic of a mirror.

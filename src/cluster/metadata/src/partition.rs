@@ -1,9 +1,9 @@
 //! The metadata of one partition.
 
-use super::tier::TierState;
-use crate::replication::{default_min_insync, effective_min_insync};
-use crate::{BrokerId, LeaderEpoch, PartitionEpoch};
 use serde::{Deserialize, Serialize};
+use thalweg_types::replication::{default_min_insync, effective_min_insync};
+use thalweg_types::tier::TierState;
+use thalweg_types::{BrokerId, LeaderEpoch, PartitionEpoch};
 
 /// The metadata of one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,8 +1,8 @@
 //! Chooses the brokers for the replicas of new partitions. Replicas are spread over the racks, and leaders
 //! evenly over the brokers.
 
-use crate::BrokerId;
 use std::collections::BTreeMap;
+use thalweg_types::BrokerId;
 
 /// A broker that can get replicas.
 #[derive(Debug, Clone, Copy)]

@@ -1,7 +1,7 @@
 //! Which brokers report that they are in sync. Kubernetes evicts a pod only while enough others are ready.
 
 use super::MetadataImage;
-use crate::BrokerId;
+use thalweg_types::BrokerId;
 
 /// With two pods that are not ready, a budget of one allows no eviction, not even of one of the two.
 const MAX_REPORTED: usize = 2;

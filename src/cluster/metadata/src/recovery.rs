@@ -8,9 +8,9 @@
 //! committed record: `replicas - min.insync.replicas + 1`.
 
 use super::image::PartitionImage;
-use crate::{BrokerId, LeaderEpoch, Offset};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use thalweg_types::{BrokerId, LeaderEpoch, Offset};
 
 /// The number of leader epochs that a recovery skips, because a replica that is down may know later epochs
 /// than those that were reported.

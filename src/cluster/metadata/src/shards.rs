@@ -10,31 +10,22 @@
 //! `__transaction_state` looks for the newest epoch in the log, and renews its lease with a higher one before
 //! it sends markers ([`RenewShardLease::above`](super::command::RenewShardLease::above)).
 
-use super::features::TRANSACTIONS_LEVEL;
-use super::image::{Endpoint, MetadataImage};
-use super::internal_topics::INTERNAL_TOPICS;
-use crate::group::OFFSETS_TOPIC;
-use crate::{
-    CoordinatorEpoch, CoordinatorId, LeaseEpoch, MetadataVersion, ProducerEpoch, ProducerId, TopicPartition,
-};
+use super::image::MetadataImage;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-
-/// The internal topic with the transactional ids and their transactions. Its partitions are shards from
-/// [`TRANSACTIONS_LEVEL`] on.
-pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
-
-/// The internal topic with the schema registry. It has one partition.
-pub const SCHEMAS_TOPIC: &str = "__schemas";
+use thalweg_types::feature_level::TRANSACTIONS_LEVEL;
+use thalweg_types::internal_topics::{INTERNAL_TOPICS, OFFSETS_TOPIC};
+use thalweg_types::internal_topics::{InternalTopic, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
+use thalweg_types::{
+    CoordinatorEpoch, CoordinatorId, Endpoint, LeaseEpoch, MetadataVersion, ProducerEpoch, ProducerId,
+    TopicPartition,
+};
 
 /// The internal topics whose state is saved in the object store.
 pub const SAVED_TOPICS: [&str; 2] = [OFFSETS_TOPIC, SCHEMAS_TOPIC];
 
-/// The internal topic with the delayed records. The leaders of its partitions serve it, and no coordinator.
-pub const DELAYED_TOPIC: &str = "__delayed";
-
-/// The settings of [`SCHEMAS_TOPIC`] and [`DELAYED_TOPIC`] that cannot be changed. With other values, they could lose records.
+/// The settings of the topics of schemas and of delayed records that cannot be changed. With other values, they could lose records.
 pub const FIXED_SETTINGS: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("max.message.bytes", "8388608"),
@@ -45,11 +36,6 @@ pub const FIXED_SETTINGS: [(&str, &str); 4] = [
 /// The internal topics that coordinators serve. The order decides which shards get the next producer ids
 /// first.
 pub const SHARDED_TOPICS: [&str; 3] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SCHEMAS_TOPIC];
-
-/// Whether the name is reserved for an internal topic. Users cannot create such a topic.
-pub fn is_reserved(topic: &str) -> bool {
-    INTERNAL_TOPICS.iter().any(|internal| internal.name == topic)
-}
 
 /// A coordinator as described in the metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,6 +129,13 @@ impl ShardLease {
 }
 
 impl MetadataImage {
+    /// The internal topic that has this name, or will have it. `None` also if a user's topic has the name, which
+    /// it can have from a version that did not reserve it yet.
+    pub fn internal_topic(&self, name: &str) -> Option<&'static InternalTopic> {
+        let declared = INTERNAL_TOPICS.iter().find(|topic| topic.name == name)?;
+        self.topic(name).is_none_or(|topic| topic.internal).then_some(declared)
+    }
+
     /// The last version at which the schema registry may have lost records, or 0.
     pub fn registry_lost_at(&self) -> MetadataVersion {
         let lease = shards_of(self, SCHEMAS_TOPIC).find_map(|shard| self.lease(&shard));

@@ -12,10 +12,11 @@
 
 use super::command::{HandOver, HandOverPartitions};
 use super::image::{MetadataImage, PartitionImage};
-use super::limits::MAX_PARTITION_CHANGES;
-use crate::BrokerId;
-use crate::metadata::command::BrokerRef;
+use crate::command::BrokerRef;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use thalweg_types::BrokerId;
+use thalweg_types::limits::MAX_PARTITION_CHANGES;
 
 /// The report of one broker.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -24,6 +25,8 @@ pub struct BrokerReport {
     pub has_full_disk: bool,
     /// The brokers from which the broker cannot copy, because it cannot reach them.
     pub unreachable: BTreeSet<BrokerId>,
+    /// How long the broker has recently stood still. See [`slow_brokers`](crate::slow_brokers).
+    pub stalled: Duration,
 }
 
 /// The reports of all brokers. A broker without a report is assumed to be healthy.
@@ -35,6 +38,8 @@ pub struct BrokerReports(BTreeMap<BrokerId, BrokerReport>);
 struct Fitness {
     /// Whether the replica accepts records.
     takes_records: bool,
+    /// Whether its broker is not slow.
+    is_responsive: bool,
     /// The number of replicas that would be in sync, including the leader.
     in_sync: usize,
 }
@@ -58,6 +63,11 @@ impl BrokerReports {
         self.0.get(&id).is_some_and(|report| report.has_full_disk)
     }
 
+    /// How long the broker has recently stood still.
+    pub fn stalled(&self, id: BrokerId) -> Duration {
+        self.0.get(&id).map_or(Duration::ZERO, |report| report.stalled)
+    }
+
     fn takes_records(&self, id: BrokerId) -> bool {
         !self.has_full_disk(id)
     }
@@ -77,7 +87,8 @@ impl BrokerReports {
         let could_follow = |other: &BrokerId| {
             *other != id && is_active(image, *other) && self.takes_records(*other) && self.reaches(*other, id)
         };
-        Fitness { takes_records, in_sync: 1 + partition.settled_replicas().filter(could_follow).count() }
+        let in_sync = 1 + partition.settled_replicas().filter(could_follow).count();
+        Fitness { takes_records, is_responsive: !image.is_slow(id), in_sync }
     }
 
     /// The eligible replicas that could lead better than `leader`, the best one first.
@@ -111,7 +122,7 @@ pub fn successors(
     partition: &PartitionImage,
     fit: &[BrokerId],
 ) -> Vec<BrokerId> {
-    let leader = Fitness { takes_records: false, in_sync: 0 };
+    let leader = Fitness { takes_records: false, is_responsive: false, in_sync: 0 };
     reports.better_than(leader, image, partition, |id| fit.contains(&id) || reports.takes_records(id))
 }
 
@@ -168,7 +179,8 @@ pub fn is_preferred_worse(
     partition: &PartitionImage,
 ) -> bool {
     let fitness = |id| reports.fitness(image, partition, id, reports.takes_records(id));
-    !reports.is_empty() && fitness(partition.preferred_leader()) < fitness(partition.leader)
+    let preferred = partition.preferred_leader();
+    image.is_slow(preferred) || (!reports.is_empty() && fitness(preferred) < fitness(partition.leader))
 }
 
 fn is_active(image: &MetadataImage, id: BrokerId) -> bool {

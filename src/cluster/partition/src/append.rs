@@ -7,12 +7,12 @@ use crate::trace::AppendSpan;
 use crate::{Engine, errors, message_ids, transaction};
 use bytes::Bytes;
 use std::sync::Arc;
-use thalweg_core::batch::{BatchError, BatchIter, Limits, Records, TimestampType, ValidBatch};
-use thalweg_core::message_id::{self, Repeat};
-use thalweg_core::{ErrorCode, LeaderEpoch, Moment, Offset, Timestamp};
 pub use thalweg_log::Found;
 use thalweg_log::{AppendError, Appended, IdError, SequenceError};
 use thalweg_proto::ApiError;
+use thalweg_types::batch::{BatchError, BatchIter, Limits, Records, TimestampType, ValidBatch};
+use thalweg_types::message_id::{self, Repeat};
+use thalweg_types::{ErrorCode, LeaderEpoch, Moment, Offset, Timestamp};
 
 pub use thalweg_log::producer_state::{SequenceRules, SharedEpochRules};
 
@@ -177,15 +177,12 @@ pub fn admit(
     incoming: BatchToAppend<'_>,
     now: Timestamp,
 ) -> Result<ValidBatch, ApiError> {
-    let BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, rules, dedup, .. } = incoming;
+    let BatchToAppend { bytes, field, acks, max_inflated_bytes, joined, rules, .. } = incoming;
     let settings = &role.settings;
     check_writable(partition, role, acks)?;
     let limits = limits(settings, max_inflated_bytes);
     let mut batch = ValidBatch::check(bytes, &limits).map_err(|error| errors::of_batch(&error, field))?;
     check_not_read_only(partition, role, &batch, rules)?;
-    if let Some(engine) = dedup {
-        message_ids::check_level(engine, &batch)?;
-    }
     let header = *batch.header();
     if header.attributes.is_transactional() {
         transaction::check(
@@ -240,7 +237,11 @@ pub fn append_valid(
         let stored = u64::from(batch.header().record_count.unsigned_abs()) - repeats.len() as u64;
         partition.traffic().appended(stored, batch.header().size());
     }
-    Ok(Write { repeats, ..Write::new(partition, role, &appended) })
+    let write = Write { repeats, ..Write::new(partition, role, &appended) };
+    if acks == Acks::Leader {
+        partition.acknowledge_early(write.last_offset.advance(1));
+    }
+    Ok(write)
 }
 
 /// Appends a batch without its repeats, and returns the log's result. Fails while the message ids are loaded.

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::Thread;
 use std::time::{Duration, Instant};
-use thalweg_core::metadata::shards::is_reserved;
+use thalweg_types::internal_topics::is_reserved;
 
 /// The lowest rate of all bulk reads together, in bytes per second.
 const MIN_RATE: u64 = 64 << 20;

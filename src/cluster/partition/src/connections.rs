@@ -3,10 +3,10 @@
 use crate::errors::leader_unreachable;
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use thalweg_client::controllers::MetadataStore;
-use thalweg_core::BrokerId;
+use thalweg_controller_client::MetadataStore;
 use thalweg_proto::ApiError;
 use thalweg_runtime::{DialError, Dialer};
+use thalweg_types::BrokerId;
 use tonic::transport::Channel;
 
 /// Connections to other brokers.

@@ -6,10 +6,10 @@ use crate::{Engine, errors};
 use bytes::Bytes;
 use std::ops::Range;
 use std::sync::Arc;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_log::{ReadBound, StoredId};
 use thalweg_proto::ApiError;
 use thalweg_runtime::blocking;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
 
 pub use thalweg_log::CleaningLimit;
 
@@ -45,7 +45,8 @@ async fn read_once(
             return Err(tier::out_of_range(partition, from));
         }
         let end = log.high_watermark();
-        let wanted = thalweg_tier::Read { from, end, max_bytes, whole_first: true, needs_aborted: false };
+        let wanted =
+            thalweg_object_store::Read { from, end, max_bytes, whole_first: true, needs_aborted: false };
         return Ok(tier::read_once(partition, wanted).await?.data);
     }
     let read = blocking::run(move || {
@@ -117,6 +118,7 @@ pub async fn append(
     check_leads(partition, epoch)?;
     let log = Arc::clone(partition.log());
     let now = engine.clock.steady();
+    let bytes = batches.iter().map(Bytes::len).sum();
     let appended = blocking::run(move || {
         let pieces = Vec::from_iter(batches.iter().map(|piece| &piece[..]));
         log.append_pieces_as_follower(&pieces, epoch, now, now).map_err(|error| errors::of_append(&error))
@@ -124,7 +126,9 @@ pub async fn append(
     let appended =
         appended.await.map_err(|error| errors::internal("the records could not be appended", error))?;
     partition.appended();
-    appended.map(drop)
+    appended?;
+    partition.traffic().copied(bytes);
+    Ok(())
 }
 
 /// Waits until the records below `end` are committed.

@@ -1,20 +1,21 @@
-//! Keeps the message ids of deleted records when a replica moves its log's start (ADR 59).
+//! Keeps the message ids of deleted records when a replica moves its log's start (design/writes.md).
 
 use crate::Engine;
 use crate::repair::other_replicas::OtherReplica;
 use crate::replicas::Partition;
 use std::error::Error;
 use std::sync::Arc;
-use thalweg_core::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 use thalweg_log::{Log, StoredId};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::{ReadReplicaRequest, ReadReplicaResponse};
 use thalweg_runtime::blocking;
+use thalweg_types::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
 /// Raises a log's start. If its ids must be saved first, that happens in the background.
-/// `is_caught_up` says whether the log is known to have the leader's high watermark.
-pub(crate) fn raise_log_start(log: &Arc<Log>, mut to: Offset, is_caught_up: bool) {
-    if !is_caught_up && log.message_ids_end() > log.log_start_offset() {
+/// `has_markers` says whether the log is known to have the marker of each transaction that had ended when the
+/// leader's start moved.
+pub(crate) fn raise_log_start(log: &Arc<Log>, mut to: Offset, has_markers: bool) {
+    if !has_markers && log.message_ids_end() > log.log_start_offset() {
         // The ids of a transaction are only saved once its outcome has arrived.
         to = to.min(log.last_stable_offset());
     }

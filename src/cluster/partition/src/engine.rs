@@ -9,12 +9,12 @@ use crate::replicas::{HandOverRequests, IsrChecks, Lookup, Partition, ReplicaMan
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
-use thalweg_client::controllers::{ClusterClock, MetadataStore};
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::topic_changes::KnownTopic;
-use thalweg_core::{BrokerId, ErrorCode, LeaderEpoch, PartitionId, TopicId, TopicName};
+use thalweg_controller_client::{ClusterClock, MetadataStore};
+use thalweg_metadata::MetadataImage;
 use thalweg_proto::{ApiError, Detail};
 use thalweg_runtime::Shutdown;
+use thalweg_types::topic_changes::KnownTopic;
+use thalweg_types::{BrokerId, ErrorCode, LeaderEpoch, PartitionId, TopicId, TopicName};
 
 /// The partition engine of one broker.
 #[derive(Debug)]
@@ -123,11 +123,29 @@ impl Engine {
         Some(KnownTopic { id: topic.id, partitions: i32::try_from(topic.partitions.len()).ok()? })
     }
 
+    /// The error for a topic that the metadata lacks. After a loss of metadata, the topic's data may be set aside.
+    pub fn unknown_topic(&self, topic: &str) -> ApiError {
+        let mut error = unknown_topic(topic);
+        let image = self.metadata.image();
+        if !image.was_recovered() || thalweg_types::TopicName::new(topic).is_err() {
+            return error;
+        }
+        if self.replicas.logs().set_aside().iter().any(|log| log.partition.topic.as_str() == topic) {
+            error.message = crate::errors::set_aside_advice(topic);
+        } else if image.brokers().len() > 1 {
+            error.message = format!(
+                "topic \"{topic}\" does not exist in the metadata, which was recovered after a loss; another broker \
+                 may have set its data aside: thalweg cluster set-aside"
+            );
+        }
+        error
+    }
+
     /// The error for a partition that this broker does not lead. It names the leader if the metadata has one.
     pub fn not_led_here(&self, topic: &str, partition: i32) -> ApiError {
         let image = self.metadata.image();
         let Some(found) = image.topic(topic) else {
-            return unknown_topic(topic);
+            return self.unknown_topic(topic);
         };
         let Some(state) = found.partition(PartitionId(partition)) else {
             let last = found.partitions.len().saturating_sub(1);

@@ -2,11 +2,11 @@
 
 use crate::replicas::Partition;
 use std::path::Path;
-use thalweg_core::batch::BatchError;
-use thalweg_core::message_id;
-use thalweg_core::{BrokerId, ErrorCode, Offset, TopicPartition};
 use thalweg_log::{AppendError, OpenError, ReadError, StorageError};
 use thalweg_proto::{ApiError, Detail};
+use thalweg_types::batch::BatchError;
+use thalweg_types::message_id;
+use thalweg_types::{BrokerId, ErrorCode, Offset, TopicPartition};
 
 /// A batch that was refused. `field` names its place in the request.
 pub fn of_batch(error: &BatchError, field: &str) -> ApiError {
@@ -124,9 +124,17 @@ pub fn being_restored(topic: &str) -> ApiError {
 /// The topic does not exist.
 pub fn unknown_topic(topic: &str) -> ApiError {
     // Do not repeat a caller's text without a limit.
-    let shown: String = topic.chars().take(thalweg_core::TopicName::MAX_LEN).collect();
+    let shown: String = topic.chars().take(thalweg_types::TopicName::MAX_LEN).collect();
     ApiError::new(ErrorCode::UnknownTopic, format!("topic \"{shown}\" does not exist; create it first"))
         .with_field("topic")
+}
+
+/// What to do about a topic that the metadata has lost, and whose data brokers have kept.
+pub fn set_aside_advice(topic: &str) -> String {
+    format!(
+        "the controllers have lost topic \"{topic}\", and its data is set aside; restore it: thalweg cluster \
+         set-aside restore {topic}; or discard it: thalweg cluster set-aside delete {topic}"
+    )
 }
 
 /// The topic with this name has another id than the caller expects.

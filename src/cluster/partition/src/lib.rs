@@ -7,7 +7,7 @@
 //!   append ─► replicas (roles, high watermark, waiters) ◄─ replication
 //!                 │                                           │
 //!   upkeep ─► thalweg-log (segment files) ◄─ repair, recovery ┘
-//!                 └─► tier ─► thalweg-tier (object store)
+//!                 └─► tier ─► thalweg-object-store (object store)
 //! ```
 //! The engine uses no message of the public API, so that gRPC and other protocols can be served on top of it.
 //! A front end decodes a request, checks permissions, finds the partition ([`Engine::led_here`]), calls
@@ -16,6 +16,7 @@
 
 pub mod append;
 pub mod bulk_reads;
+pub mod compaction;
 pub mod connections;
 pub mod copy;
 mod deleted_ids;
@@ -41,6 +42,6 @@ mod write_pace;
 pub use engine::Engine;
 /// The types of logs and disks that stand in this crate's signatures.
 pub use thalweg_log::{
-    CommitMode, DEFAULT_MAX_MESSAGE_IDS, DEFAULT_MAX_UNSYNCED_BYTES, DirState, LogManager, LogManagerConfig,
-    LogMode, OpenError, ReadBound, SetAside, StorageError, storage,
+    CommitMode, DEFAULT_MAX_MESSAGE_IDS, DEFAULT_MAX_UNSYNCED_BYTES, DirState, DiskUsage, LogManager,
+    LogManagerConfig, LogMode, OpenError, ReadBound, SetAside, StorageError, storage,
 };

@@ -26,6 +26,15 @@ impl<K: Ord, V> Mailbox<K, V> {
         self.notify.notify_one();
     }
 
+    /// Like [`put`](Self::put), if `value` returns one. No other value is stored while it runs.
+    pub fn put_with(&self, key: K, value: impl FnOnce() -> Option<V>) {
+        let mut values = self.values.lock();
+        let Some(value) = value() else { return };
+        values.insert(key, value);
+        drop(values);
+        self.notify.notify_one();
+    }
+
     /// Takes all values.
     pub fn take(&self) -> BTreeMap<K, V> {
         std::mem::take(&mut *self.values.lock())

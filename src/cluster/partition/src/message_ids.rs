@@ -1,4 +1,5 @@
-//! Loads the recent message ids of a partition, at the first write with an id in a leader epoch (ADR 59).
+//! Loads the recent message ids of a partition, at the first write with an id in a leader epoch
+//! (design/writes.md).
 
 use crate::read::{self, Batches, Read, ReadBound, ReadLimits};
 use crate::replicas::Partition;
@@ -7,15 +8,14 @@ use futures_util::FutureExt;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_client::controllers::ClusterClock;
-use thalweg_core::batch::{BatchError, BatchIter, BatchRef, ValidBatch};
-use thalweg_core::metadata::features::MESSAGE_IDS_LEVEL;
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
+use thalweg_controller_client::ClusterClock;
 use thalweg_log::{IdError, MessageIds};
+use thalweg_object_store::Segment;
 use thalweg_proto::ApiError;
 use thalweg_runtime::blocking;
-use thalweg_tier::Segment;
+use thalweg_types::batch::{BatchError, BatchIter, BatchRef};
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
 
@@ -38,24 +38,6 @@ pub(crate) struct LoadState {
     failure: Option<String>,
     /// The last leader epoch in which ids were stored without a check.
     unchecked_in: Option<LeaderEpoch>,
-}
-
-/// Refuses a batch with message ids unless all brokers know them.
-pub fn check_level(engine: &Engine, batch: &ValidBatch) -> Result<(), ApiError> {
-    if batch.has_message_ids() { require_level(engine) } else { Ok(()) }
-}
-
-/// Checks that all brokers know message ids. An older leader would store the repeats.
-pub fn require_level(engine: &Engine) -> Result<(), ApiError> {
-    let level = engine.metadata.image().feature_level();
-    if level >= MESSAGE_IDS_LEVEL {
-        return Ok(());
-    }
-    let message = format!(
-        "message ids need feature level {MESSAGE_IDS_LEVEL}, and the cluster is at level {level}; when every \
-         process is new enough, raise it: thalweg cluster features upgrade"
-    );
-    Err(ApiError::new(ErrorCode::IncompatibleFeatureLevel, message))
 }
 
 /// Loads the ids at once if that needs only one read from the page cache. Otherwise the load continues in the
@@ -248,6 +230,7 @@ impl Loader {
         let wanted = Read {
             from,
             bound: ReadBound::LogEnd,
+            with_redriven_jobs: true,
             limits: ReadLimits { max_bytes: READ_BYTES, whole_first: true },
         };
         let turn = || Arc::clone(&self.disk_reads).acquire_owned();

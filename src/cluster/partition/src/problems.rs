@@ -23,7 +23,8 @@ pub enum ProblemKind {
     UnknownOutcome,
     /// The object store cannot be used, or another cluster has used this cluster's folder in it.
     ObjectStore,
-    /// Retention waits for a coordinator, for a queue that does not read the topic, or for one that is far behind.
+    /// Retention or compaction waits for a coordinator, for a queue that does not read the topic, or for a queue or
+    /// a consumer group that is far behind.
     HeldRetention,
     /// The newest complete restore point is too old, or a restore cannot continue.
     Backup,

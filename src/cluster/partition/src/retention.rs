@@ -5,12 +5,12 @@ use crate::tier::{self, TierContext};
 use crate::{Engine, errors};
 use futures_util::{StreamExt, stream};
 use std::sync::Arc;
-use thalweg_core::queue::retention::ExpiredSegment;
-use thalweg_core::{LeaderEpoch, Moment, Offset};
 use thalweg_log::{Log, ReadError, RetentionLimits};
+use thalweg_object_store::{Manifest, Retention};
 use thalweg_proto::ApiError;
 use thalweg_runtime::blocking;
-use thalweg_tier::{Manifest, Retention};
+use thalweg_types::retention::ExpiredSegment;
+use thalweg_types::{LeaderEpoch, Moment, Offset};
 use tokio::task::JoinError;
 
 /// How many new starts of tiered partitions are proposed to the controllers at the same time.

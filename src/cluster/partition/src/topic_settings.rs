@@ -1,15 +1,15 @@
 //! The topic settings that a leader needs for each batch, and those that the log needs ([`log_config`]).
 
 use std::sync::Arc;
-use thalweg_core::batch::TimestampType;
-use thalweg_core::compression::Compression;
-use thalweg_core::config::TopicConfig;
-use thalweg_core::metadata::TopicImage;
-use thalweg_core::metadata::mirror::Phase;
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{ErrorCode, Timestamp};
 use thalweg_log::LogConfig;
+use thalweg_metadata::TopicImage;
+use thalweg_metadata::mirror::Phase;
 use thalweg_proto::ApiError;
+use thalweg_types::batch::TimestampType;
+use thalweg_types::compression::Compression;
+use thalweg_types::config::TopicConfig;
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::{ErrorCode, Timestamp};
 
 /// The settings that a leader checks a batch against.
 #[derive(Debug, Clone, PartialEq)]
@@ -18,6 +18,8 @@ pub struct TopicSettings {
     pub max_message_bytes: usize,
     /// `min.insync.replicas`. `None` stands for the default.
     pub min_insync_replicas: Option<usize>,
+    /// `unclean.leader.election.enable`.
+    pub allows_unclean_election: bool,
     /// `compression.type`. `None` stands for `producer`: batches stay as they were sent.
     pub compression: Option<Compression>,
     /// `message.timestamp.type`.
@@ -65,6 +67,7 @@ impl From<&TopicConfig> for TopicSettings {
         TopicSettings {
             max_message_bytes: config.max_message_bytes,
             min_insync_replicas: config.min_insync_replicas,
+            allows_unclean_election: config.unclean_leader_election_enable,
             compression: config.compression_type.codec(),
             timestamp_type: config.message_timestamp_type,
             timestamp_before_max_ms: config.message_timestamp_before_max_ms,
@@ -124,6 +127,8 @@ impl TopicSettings {
 pub fn log_config(topic: &TopicImage) -> LogConfig {
     let mut config = LogConfig::from(&*topic.config);
     config.is_mirrored = topic.mirror.is_some();
+    // A permit needs the coordinators, and they need the internal topics.
+    config.needs_cleaning_permit = !topic.internal;
     // A mirror deletes records only when its source has.
     if let Some(origin) = topic.unpromoted_mirror() {
         config.retention_ms = None;
@@ -140,9 +145,9 @@ pub fn log_config(topic: &TopicImage) -> LogConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::config::Overrides;
-    use thalweg_core::metadata::mirror::TopicMirror;
-    use thalweg_core::{LeaderEpoch, MetadataVersion, TopicId, TopicName};
+    use thalweg_metadata::mirror::TopicMirror;
+    use thalweg_types::config::Overrides;
+    use thalweg_types::{LeaderEpoch, MetadataVersion, TopicId, TopicName};
 
     fn tiered_mirror(phase: Phase) -> TopicImage {
         let settings =
@@ -183,6 +188,14 @@ mod tests {
         ] {
             let config = log_config(&tiered_mirror(phase));
             assert_eq!((config.retention_ms, config.local_retention.unwrap().millis), (total, local));
+        }
+    }
+
+    #[test]
+    fn internal_topics_are_compacted_without_a_permit() {
+        for internal in [false, true] {
+            let topic = TopicImage { internal, ..tiered_mirror(Phase::Released) };
+            assert_eq!(log_config(&topic).needs_cleaning_permit, !internal);
         }
     }
 

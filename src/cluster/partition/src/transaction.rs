@@ -4,13 +4,13 @@ use crate::append::{Acks, Write, check_isr};
 use crate::errors;
 use crate::replicas::{Partition, Role};
 use std::sync::Arc;
-use thalweg_core::batch::BatchHeader;
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{ErrorCode, Moment, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use thalweg_log::producer_state::ProducerEntry;
 use thalweg_log::{AppendError, Appended, Log};
 use thalweg_proto::ApiError;
+use thalweg_types::batch::BatchHeader;
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{ErrorCode, Moment, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 /// What a partition remembers of one producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,8 +6,8 @@
 use crate::replicas::Partition;
 use crate::replicas::leader_state::TrimProgress;
 use std::sync::Arc;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_proto::ApiError;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
 use tokio::time::{Instant, timeout_at};
 
 /// Waits until no replica that can become the leader has records below `start` after a crash. This broker must have

@@ -8,18 +8,10 @@
 use futures_util::FutureExt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use thalweg_core::batch::{BatchBuilder, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::config::TopicConfig;
-use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{
-    BrokerId, ClusterId, ErrorCode, LeaderEpoch, Moment, Offset, PartitionEpoch, PartitionId, ProducerEpoch,
-    ProducerId, Sequence, Timestamp, TopicId, TopicName, TopicPartition,
-};
 use thalweg_partition::append::{Acks, BatchToAppend, Progress, Write, append_batch};
 use thalweg_partition::read::{Batches, Read, ReadLimits, read};
 use thalweg_partition::replicas::{Partition, Role, Waiter};
-use thalweg_partition::storage::{SimStorage, Storage};
+use thalweg_partition::storage::Storage;
 use thalweg_partition::topic_settings::TopicSettings;
 use thalweg_partition::trace::Tracing;
 use thalweg_partition::transaction::{
@@ -27,6 +19,15 @@ use thalweg_partition::transaction::{
 };
 use thalweg_partition::{CommitMode, LogManager, LogManagerConfig, LogMode, ReadBound};
 use thalweg_proto::ApiError;
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::batch::{BatchBuilder, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::config::TopicConfig;
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{
+    BrokerId, ClusterId, ErrorCode, LeaderEpoch, Moment, Offset, PartitionEpoch, PartitionId, ProducerEpoch,
+    ProducerId, Sequence, Timestamp, TopicId, TopicName, TopicPartition,
+};
 
 const ME: BrokerId = BrokerId(1);
 const EPOCH: LeaderEpoch = LeaderEpoch(3);
@@ -106,7 +107,11 @@ impl Leader {
     fn read(&self, from: i64, bound: ReadBound) -> Option<Batches> {
         let limits = ReadLimits { max_bytes: 1, whole_first: true };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-        let read = read(&self.partition, Read { from: Offset(from), bound, limits }, || async {});
+        let read = read(
+            &self.partition,
+            Read { from: Offset(from), bound, with_redriven_jobs: false, limits },
+            || async {},
+        );
         let read = runtime.block_on(read).unwrap();
         Some(read).filter(|read| read.next_offset > Offset(from))
     }

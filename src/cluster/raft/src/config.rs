@@ -1,7 +1,7 @@
 //! The settings and limits of a Raft node.
 
 use std::time::Duration;
-use thalweg_core::NodeId;
+use thalweg_types::NodeId;
 
 /// The largest command of one proposal, in bytes.
 pub const MAX_COMMAND_BYTES: usize = 4 << 20;

@@ -3,7 +3,7 @@
 use crate::config::ConfigError;
 use std::io;
 use std::path::PathBuf;
-use thalweg_core::{ErrorCode, NodeId};
+use thalweg_types::{ErrorCode, NodeId};
 
 /// Why a request failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -212,7 +212,7 @@ impl RaftFailure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::Retriable;
+    use thalweg_types::Retriable;
 
     #[test]
     fn a_caller_is_told_whether_to_try_again() {

@@ -6,7 +6,7 @@ use crate::types::{Membership, MembershipChange, Progress, RaftStatus};
 use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use thalweg_core::NodeId;
+use thalweg_types::NodeId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 /// The channel for the result of one request.

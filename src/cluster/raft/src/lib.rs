@@ -8,7 +8,7 @@
 //! ```
 //! [`RaftNode::run`] is a single loop that owns all the state. It blocks while it syncs the disk. So in
 //! production it runs in its own thread ([`RaftNode::spawn_thread`]). A simulation runs it as a task with a
-//! [`MemStore`].
+//! `MemStore` of `tests/doubles`.
 
 mod config;
 mod error;
@@ -29,8 +29,8 @@ pub use handle::{Queued, RaftHandle};
 pub use machine::{SnapshotParts, StateMachine};
 pub use node::{RaftNode, Started};
 pub use store::{
-    ConfState, EntryKind, HardState, Identity, LogEntry, MemDisk, MemStore, RaftStore, SledStore, Snapshot,
-    SnapshotMeta, Summary, WriteBatch, WritePoint,
+    ConfState, EntryKind, HardState, Identity, LogEntry, RaftStore, SledStore, Snapshot, SnapshotMeta,
+    Summary, WriteBatch,
 };
 pub use thread::RaftThread;
 pub use transport::{MessageClass, NoTransport, Transport};

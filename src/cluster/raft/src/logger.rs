@@ -2,7 +2,7 @@
 
 use slog::{Drain, KV, Key, Level, Logger, Never, OwnedKVList, Record, Serializer};
 use std::fmt::{Arguments, Write};
-use thalweg_core::NodeId;
+use thalweg_types::NodeId;
 
 const TARGET: &str = "thalweg_raft::core";
 

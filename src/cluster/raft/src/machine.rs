@@ -3,7 +3,7 @@
 use crate::error::{ApplyError, RestoreError};
 use crate::types::Role;
 use bytes::Bytes;
-use thalweg_core::ClusterId;
+use thalweg_types::ClusterId;
 
 /// The encoded state in parts, of which there is at least one. Each part is encoded when it is taken.
 pub type SnapshotParts = Box<dyn Iterator<Item = Bytes> + Send>;

@@ -7,7 +7,7 @@ use raft::eraftpb;
 use raft::{GetEntriesContext, RaftState, StorageError};
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use thalweg_core::ClusterId;
+use thalweg_types::ClusterId;
 
 /// Limits of the cached end of the log, in entries and in bytes of data. So the raft crate usually needs no
 /// reads from the disk.

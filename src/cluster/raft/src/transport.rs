@@ -1,7 +1,7 @@
 //! The interface to the network.
 
 use bytes::Bytes;
-use thalweg_core::NodeId;
+use thalweg_types::NodeId;
 
 /// The class of a message. Each class needs its own path, so that a heartbeat never waits for a snapshot.
 /// Messages of different classes may overtake one another.

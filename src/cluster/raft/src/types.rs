@@ -1,6 +1,6 @@
 //! The public types for roles, status and membership.
 
-use thalweg_core::NodeId;
+use thalweg_types::NodeId;
 
 /// The present role of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]

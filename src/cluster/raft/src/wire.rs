@@ -7,7 +7,7 @@ use crate::types::{Membership, MembershipChange};
 use bytes::Bytes;
 use protobuf::Message as _;
 use raft::eraftpb::{self, ConfChangeSingle, ConfChangeType, ConfChangeV2, EntryType, Message, MessageType};
-use thalweg_core::NodeId;
+use thalweg_types::NodeId;
 
 /// Why a message from a peer is not valid.
 #[derive(Debug, thiserror::Error)]

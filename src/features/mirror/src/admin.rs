@@ -1,14 +1,14 @@
 //! Creates, changes and deletes mirrors.
 
 use crate::follow::promoted::must_fence;
-use crate::source::{Source, View};
+use crate::source::{SourceCluster, View};
 use crate::{CHANGE_TIME, Mirrors, count, find, spec};
 use std::sync::Arc;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::limits::FIRST_DISTINCT_PRODUCER_ID;
-use thalweg_core::metadata::mirror::{MirrorChange, MirrorSpec, TopicChange};
-use thalweg_core::{ErrorCode, TopicId};
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::mirror::{MirrorChange, MirrorSpec, TopicChange};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::limits::FIRST_DISTINCT_PRODUCER_ID;
+use thalweg_types::{ErrorCode, TopicId};
 
 pub async fn create(
     mirrors: &Mirrors,
@@ -21,7 +21,7 @@ pub async fn create(
     check_settings(mirrors, &image, &spec)?;
     if image.next_producer_id() < FIRST_DISTINCT_PRODUCER_ID {
         // The first allocation lets the ids begin at a random number, so that they differ from those of the source.
-        mirrors.local.controller.allocate_producer_ids(mirrors.engine.me, CHANGE_TIME).await?;
+        mirrors.local.controller.allocate_producer_ids(mirrors.context.me, CHANGE_TIME).await?;
     }
     let view = look_at(mirrors, &spec).await?;
     spec.source_cluster.clone_from(&view.metadata.cluster_id);
@@ -105,10 +105,10 @@ fn check_settings(mirrors: &Mirrors, image: &MetadataImage, spec: &MirrorSpec) -
 
 /// Connects to the source, and lists its topics.
 async fn look_at(mirrors: &Mirrors, spec: &MirrorSpec) -> Result<View, ApiError> {
-    let view = Source::new(&mirrors.dialer, spec).view(None).await;
+    let view = SourceCluster::new(&mirrors.dialer, spec).view(None).await;
     view.map_err(|problem| {
         // Refused credentials are a lasting problem, and an address that does not answer is not.
-        let field = if problem.is_lasting { "source" } else { "source.bootstrap" };
+        let field = if problem.is_permanent { "source" } else { "source.bootstrap" };
         ApiError::from(problem).with_field(field)
     })
 }

@@ -4,8 +4,8 @@ use crate::problem::shortened;
 use crate::{Mirrors, count, find, peer, spec, status};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
-use thalweg_core::metadata::mirror::{Mirror, Pause, Phase, TopicMirror};
-use thalweg_core::metadata::{MetadataImage, TopicImage};
+use thalweg_metadata::mirror::{Mirror, Pause, Phase, TopicMirror};
+use thalweg_metadata::{MetadataImage, TopicImage};
 use thalweg_proto::v1::MirrorState;
 use thalweg_proto::{ApiError, v1};
 
@@ -15,7 +15,7 @@ pub async fn describe(
 ) -> Result<v1::DescribeMirrorsResponse, ApiError> {
     // Without the controllers, the last known metadata has to do.
     mirrors.local.wait_for_current_metadata().await;
-    let image = mirrors.engine.metadata.snapshot();
+    let image = mirrors.context.metadata.snapshot();
     if !request.name.is_empty() {
         find(&image, &request.name)?;
     }

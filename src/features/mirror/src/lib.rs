@@ -1,8 +1,8 @@
-//! Mirrors: copies of another cluster's topics, with the same offsets (ADR 63).
+//! Mirrors: copies of another cluster's topics, with the same offsets (design/mirror.md).
 //!
 //! ```text
 //!   every broker              copy ─────► fetches the batches of the partitions that it leads
-//!   the first active broker   follow ───► topics, settings, group offsets, schemas, access rules
+//!   the elected broker        follow ───► topics, settings, group offsets, schemas, access rules
 //!   the called broker         promote ──► fences the source, waits for the copy, ends it
 //!                                │
 //!                             source ───► connections with Kafka's protocol
@@ -29,19 +29,18 @@ use status::Status;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_cluster_logs::api::check_level;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_cluster_logs::{CallFuture, LocalBroker, Logs};
-use thalweg_core::config::Overrides;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::features::MIRROR_LEVEL;
-use thalweg_core::metadata::mirror::{Mirror, MirrorChange, MirrorCommand, TopicChange};
-use thalweg_core::{ErrorCode, TopicId};
-use thalweg_partition::Engine;
+use thalweg_cluster_logs::{BrokerContext, CallFuture, LocalBroker, Logs};
+use thalweg_cluster_tasks::ClusterTasks;
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::mirror::{Mirror, MirrorChange, MirrorCommand, TopicChange};
+use thalweg_offset_import::OffsetImporter;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::Dialer;
-pub use thalweg_schema::SourceRegistry;
+pub use thalweg_schema_rules::SourceRegistry;
+use thalweg_types::config::Overrides;
+use thalweg_types::{ErrorCode, TopicId};
 use tokio::time::Instant;
 
 /// The time limit of a change of the metadata, or of a call to a coordinator.
@@ -49,44 +48,8 @@ const CHANGE_TIME: Duration = Duration::from_secs(15);
 /// The most topics that one command changes.
 const TOPICS_PER_COMMAND: usize = 100;
 
-/// The other features of this cluster, as mirrors need them.
+/// The schema registry and the topic defaults of this cluster, as mirrors need them. Each call can be repeated.
 pub trait Destination: Send + Sync {
-    /// Commits copied offsets of a group, unless it has moved to this cluster.
-    fn commit_offsets<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: v1::CommitOffsetsRequest,
-        stage: internal::MirroredOffsets,
-    ) -> CallFuture<'a, v1::CommitOffsetsResponse>;
-
-    /// Serves ListGroups.
-    fn list_groups<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: v1::ListGroupsRequest,
-    ) -> CallFuture<'a, v1::ListGroupsResponse>;
-
-    /// Serves FetchOffsets.
-    fn fetch_offsets<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: v1::FetchOffsetsRequest,
-    ) -> CallFuture<'a, v1::FetchOffsetsResponse>;
-
-    /// Serves DescribeQueue.
-    fn describe_queue<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: v1::DescribeQueueRequest,
-    ) -> CallFuture<'a, v1::DescribeQueueResponse>;
-
-    /// Moves a group without members or a queue without workers, and creates it if necessary.
-    fn reset_offsets<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: v1::ResetOffsetsRequest,
-    ) -> CallFuture<'a, v1::ResetOffsetsResponse>;
-
     /// Makes the schema registry agree with the source's. Returns what cannot be copied.
     fn copy_schemas<'a>(&'a self, caller: &'a Caller, source: SourceRegistry) -> CallFuture<'a, Vec<String>>;
 
@@ -100,8 +63,10 @@ pub trait Destination: Send + Sync {
 /// The mirrors of one broker.
 pub struct Mirrors {
     local: Arc<LocalBroker>,
-    engine: Arc<Engine>,
+    context: BrokerContext,
     logs: Arc<dyn Logs>,
+    tasks: Arc<ClusterTasks>,
+    offsets: Arc<OffsetImporter>,
     destination: Arc<dyn Destination>,
     dialer: Dialer,
     /// What this broker knows about the progress of each mirror.
@@ -136,11 +101,13 @@ impl Mirrors {
     pub fn new(
         local: Arc<LocalBroker>,
         logs: Arc<dyn Logs>,
+        tasks: Arc<ClusterTasks>,
+        offsets: Arc<OffsetImporter>,
         destination: Arc<dyn Destination>,
         dialer: Dialer,
     ) -> Mirrors {
-        let engine = Arc::clone(&local.engine);
-        Mirrors { local, engine, logs, destination, dialer, statuses: Mutex::default() }
+        let context = local.context.clone();
+        Mirrors { local, context, logs, tasks, offsets, destination, dialer, statuses: Mutex::default() }
     }
 
     /// Does this broker's part of all mirrors, until the shutdown.
@@ -148,7 +115,7 @@ impl Mirrors {
         Box::pin(async move {
             tokio::select! {
                 () = tasks::run(&self) => {}
-                () = self.engine.shutdown.triggered() => {}
+                () = self.context.shutdown.triggered() => {}
             }
         })
     }
@@ -171,7 +138,7 @@ impl Mirrors {
 
     /// The values for the metrics, by the name of the mirror.
     pub fn figures(&self) -> Vec<(String, Figures)> {
-        let image = self.engine.metadata.snapshot();
+        let image = self.context.metadata.snapshot();
         let statuses = self.statuses.lock().clone();
         let with_figures = |(name, status): (String, Arc<Status>)| {
             let figures = status.figures(&image, &name);
@@ -190,8 +157,7 @@ impl Mirrors {
             let message = "the controllers do not confirm the metadata; retry";
             return Err(ApiError::new(ErrorCode::ControllerNotAvailable, message));
         }
-        check_level(&self.engine, MIRROR_LEVEL, "mirrors")?;
-        Ok(self.engine.metadata.snapshot())
+        Ok(self.context.metadata.snapshot())
     }
 
     /// Changes a mirror, and waits until this broker's partitions have the change.

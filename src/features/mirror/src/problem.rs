@@ -1,9 +1,9 @@
 //! [`Problem`]: why a mirror cannot do something.
 
 use std::fmt;
-use thalweg_core::{ErrorCode, Retriable};
 use thalweg_kafka::source::Code;
 use thalweg_proto::ApiError;
+use thalweg_types::{ErrorCode, Retriable};
 
 /// The most problems and the most notes that a response has.
 const MAX_LISTED: usize = 100;
@@ -14,16 +14,16 @@ pub struct Problem {
     /// A sentence for the user.
     pub message: String,
     /// Whether a retry fails too, until a user has acted.
-    pub is_lasting: bool,
+    pub is_permanent: bool,
 }
 
 impl Problem {
-    pub fn passing(message: impl Into<String>) -> Problem {
-        Problem { message: message.into(), is_lasting: false }
+    pub fn transient(message: impl Into<String>) -> Problem {
+        Problem { message: message.into(), is_permanent: false }
     }
 
-    pub fn lasting(message: impl Into<String>) -> Problem {
-        Problem { message: message.into(), is_lasting: true }
+    pub fn permanent(message: impl Into<String>) -> Problem {
+        Problem { message: message.into(), is_permanent: true }
     }
 
     /// The same problem, with what it is about before its message.
@@ -34,16 +34,16 @@ impl Problem {
 
 impl From<Code> for Problem {
     fn from(code: Code) -> Problem {
-        Problem { message: format!("at the source, {code}"), is_lasting: code.is_denial() }
+        Problem { message: format!("at the source, {code}"), is_permanent: code.is_denial() }
     }
 }
 
 impl From<ApiError> for Problem {
     fn from(error: ApiError) -> Problem {
         // A broker that is down for a moment makes the replication factor too high.
-        let is_lasting =
+        let is_permanent =
             error.retriable() == Retriable::No && error.code != ErrorCode::InvalidReplicationFactor;
-        Problem { message: error.message, is_lasting }
+        Problem { message: error.message, is_permanent }
     }
 }
 
@@ -71,9 +71,9 @@ impl Findings {
         self.notes.extend(other.notes);
     }
 
-    /// Fails with a problem, a lasting one if there is any. Otherwise returns the notes.
+    /// Fails with a problem, a permanent one if there is any. Otherwise returns the notes.
     pub fn into_notes(self) -> Result<Vec<String>, Problem> {
-        self.problems.into_iter().min_by_key(|problem| !problem.is_lasting).map_or(Ok(self.notes), Err)
+        self.problems.into_iter().min_by_key(|problem| !problem.is_permanent).map_or(Ok(self.notes), Err)
     }
 }
 

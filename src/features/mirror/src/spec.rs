@@ -1,12 +1,12 @@
 //! Checks the settings of a mirror, and converts them between the API and the metadata.
 
-use thalweg_core::access::ScramMechanism;
-use thalweg_core::config::{self, Overrides};
-use thalweg_core::metadata::Endpoint;
-use thalweg_core::metadata::limits::{MAX_CONFIG_ENTRIES, MAX_REPLICATION_FACTOR};
-use thalweg_core::metadata::mirror::{MirrorSpec, REPLACED_BY, SourceAccess, SourceLogin, SourceTls};
-use thalweg_core::{ErrorCode, TopicName};
+use thalweg_metadata::mirror::{MirrorSpec, SourceAccess, SourceLogin, SourceTls};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::ScramMechanism;
+use thalweg_types::config::{self, Overrides};
+use thalweg_types::limits::{MAX_CONFIG_ENTRIES, MAX_REPLICATION_FACTOR};
+use thalweg_types::successor::REPLACED_BY;
+use thalweg_types::{Endpoint, ErrorCode, TopicName};
 
 /// The name of the mechanism that sends the password itself.
 pub const PLAIN: &str = "PLAIN";

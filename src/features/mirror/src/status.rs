@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::mirror::Phase;
-use thalweg_core::{Offset, PartitionId, Timestamp, TopicId};
-use thalweg_partition::replicas::Partition;
+use thalweg_cluster_logs::local::partitions::Partition;
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::mirror::Phase;
 use thalweg_proto::internal::v1::GetMirrorStatusResponse;
 use thalweg_proto::v1;
+use thalweg_types::{Offset, PartitionId, Timestamp, TopicId};
 use tokio::time::Instant;
 
 /// A problem that may pass by itself is shown when it has lasted this long. Most changes of a leader are quicker.
@@ -25,7 +25,7 @@ pub type PartitionKey = (TopicId, PartitionId);
 pub struct Status {
     /// The unpromoted partitions that this broker leads.
     pub led: Mutex<BTreeMap<PartitionKey, Arc<Led>>>,
-    /// Set while this is the first active broker.
+    /// Set while this is the elected broker.
     pub following: Mutex<Option<Following>>,
     /// The bytes that this broker has appended.
     pub copied_bytes: AtomicU64,
@@ -34,11 +34,11 @@ pub struct Status {
 /// A mirrored partition that this broker leads.
 pub struct Led {
     pub partition: Arc<Partition>,
-    pub progress: Mutex<Progress>,
+    pub progress: Mutex<CopyProgress>,
 }
 
 /// How far the copy of a partition is.
-pub struct Progress {
+pub struct CopyProgress {
     /// The source's log start at the last contact.
     pub source_start: Offset,
     /// The source's high watermark at the last contact.
@@ -53,7 +53,7 @@ pub struct Progress {
     problem: Option<(Problem, Instant)>,
 }
 
-/// The state of the work that only the first active broker does.
+/// The state of the work that only the elected broker does.
 pub struct Following {
     /// When this broker began that work.
     pub since: Instant,
@@ -72,7 +72,7 @@ pub struct Figures {
     pub lag: u64,
     /// The longest time since one of them had all records.
     pub lag_time: Duration,
-    /// The age of the group offsets. Only the first active broker has this and the next field.
+    /// The age of the group offsets. Only the elected broker has this and the next field.
     pub offsets_age: Option<Duration>,
     /// The number of topics in each state.
     pub topics: BTreeMap<&'static str, u64>,
@@ -80,7 +80,7 @@ pub struct Figures {
 
 impl Led {
     pub fn new(partition: Arc<Partition>) -> Led {
-        let progress = Progress {
+        let progress = CopyProgress {
             source_start: Offset::ZERO,
             source_end: None,
             caught_up: Instant::now(),
@@ -127,7 +127,7 @@ impl Led {
     }
 
     /// Why the partition lacks records of its source, or does not get new ones.
-    fn problem<'a>(&self, progress: &'a Progress) -> Option<&'a str> {
+    fn problem<'a>(&self, progress: &'a CopyProgress) -> Option<&'a str> {
         if self.partition.has_damaged_records() {
             return Some(
                 "it has damaged records in this cluster; if no replica repairs them, copy the topic again",
@@ -138,7 +138,7 @@ impl Led {
     }
 
     /// The offsets that the source had at the last contact, and that are not committed here.
-    fn lag(&self, progress: &Progress) -> Option<i64> {
+    fn lag(&self, progress: &CopyProgress) -> Option<i64> {
         Some((progress.source_end?.get() - self.partition.log().high_watermark().get()).max(0))
     }
 }
@@ -238,7 +238,7 @@ pub fn add(sum: &mut v1::MirrorTopic, more: v1::MirrorTopic) {
 }
 
 fn is_shown(problem: &Problem, since: Instant) -> bool {
-    problem.is_lasting || since.elapsed() >= PATIENCE
+    problem.is_permanent || since.elapsed() >= PATIENCE
 }
 
 fn millis(duration: Duration) -> i64 {

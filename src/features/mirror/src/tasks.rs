@@ -5,9 +5,10 @@ use crate::{Mirrors, copy, describe, follow};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::mirror::MirrorSpec;
-use thalweg_partition::problems::ProblemKind;
+use thalweg_cluster_logs::problems::ProblemKind;
+use thalweg_cluster_tasks::is_task_subject;
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::mirror::MirrorSpec;
 use tokio::task::{AbortHandle, JoinError, JoinSet};
 
 /// The time between two reports to the cluster's health.
@@ -33,11 +34,11 @@ impl Drop for Running {
 pub async fn run(mirrors: &Arc<Mirrors>) {
     let mut tasks = JoinSet::new();
     let mut running: BTreeMap<String, Running> = BTreeMap::new();
-    let mut versions = mirrors.engine.metadata.watch();
+    let mut versions = mirrors.context.metadata.watch();
     let mut reports = tokio::time::interval(REPORT_INTERVAL);
     reports.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
-        let image = mirrors.engine.metadata.snapshot();
+        let image = mirrors.context.metadata.snapshot();
         running.retain(|name, one| {
             let mirror = image.mirrors().get(name);
             mirror.is_some_and(|mirror| mirror.spec == one.spec && mirror.pause.is_some() == one.is_paused)
@@ -100,8 +101,9 @@ fn report(mirrors: &Mirrors, image: &MetadataImage) {
             found.insert(format!("{name} ({number})"), (name, message));
         }
     }
-    let problems = &mirrors.engine.problems;
-    problems.clear_except(ProblemKind::Mirror, |subject| found.contains_key(subject));
+    let problems = &mirrors.context.problems;
+    problems
+        .clear_except(ProblemKind::Mirror, |subject| found.contains_key(subject) || is_task_subject(subject));
     for (subject, (name, message)) in found {
         let remedy = format!("thalweg mirror describe {name} (docs/runbooks/mirrors.md)");
         problems.set(ProblemKind::Mirror, &subject, format!("mirror {name}: {message}"), remedy);

@@ -6,10 +6,10 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 use thalweg_cluster_logs::decode;
-use thalweg_core::batch::{BatchError, BatchHeader, BatchIter, BatchRef, RecordView};
 use thalweg_filter::Verdict;
 use thalweg_proto::v1;
-use thalweg_schema::{RecordReader, Rights, Times};
+use thalweg_schema_rules::{RecordReader, Rights, Times};
+use thalweg_types::batch::{BatchError, BatchHeader, BatchIter, BatchRef, RecordView};
 use tokio::time::Instant;
 use tonic_prost::prost::Message;
 

@@ -6,15 +6,13 @@ use crate::{LEADER_WAIT, RESPONSE_MARGIN, Searches, batches};
 use futures_util::FutureExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use thalweg_cluster_logs::peers::failure::Failure;
+use thalweg_cluster_logs::peers::failure::PeerError;
 use thalweg_cluster_logs::retry::{Leader, PartitionRequest, scatter};
-use thalweg_core::BrokerId;
-use thalweg_core::metadata::features::SUBJECT_STRATEGIES_LEVEL;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use thalweg_proto::{ApiError, v1};
-use thalweg_schema::MAX_JSON_BYTES;
+use thalweg_schema_rules::MAX_JSON_BYTES;
+use thalweg_types::BrokerId;
 use tokio::time::Instant;
-use tonic::{Code, Response};
 
 /// A range, with the search that it belongs to.
 #[derive(Clone)]
@@ -63,47 +61,36 @@ impl Searches {
         options: &Arc<Options>,
         ranges: Vec<v1::SearchRange>,
         budget: Budget,
-    ) -> Result<v1::SearchResponse, Failure> {
+    ) -> Result<v1::SearchResponse, PeerError> {
         if let Leader::Remote(broker) = leader
-            && self.may_forward(options)
+            && Self::may_forward(options)
         {
             let request = options.request_for(ranges.clone(), budget);
-            if let Some(response) = self.forward(broker, request, budget.until + RESPONSE_MARGIN).await? {
-                return Ok(response);
-            }
+            return self.forward(broker, request, budget.until + RESPONSE_MARGIN).await;
         }
-        search_all(self, options, ranges, budget).await.map_err(Failure::of_error)
+        search_all(self, options, ranges, budget).await.map_err(PeerError::of_error)
     }
 
     /// Whether another broker can run the search. It does not know which schemas the caller may read.
-    fn may_forward(&self, options: &Options) -> bool {
+    fn may_forward(options: &Options) -> bool {
         if !options.request.decode {
             return true;
         }
-        let may_read_all_schemas = options.caller.access.reader().is_none_or(|reader| reader.is_super_user);
-        // An older broker ignores `iso_times`, and does not tell the schemas' GUIDs and the messages.
-        may_read_all_schemas && self.context.metadata.image().feature_level() >= SUBJECT_STRATEGIES_LEVEL
+        options.caller.access.reader().is_none_or(|reader| reader.is_super_user)
     }
 
-    /// Sends a search to another broker. `None` if that broker has an older version without Search.
+    /// Sends a search to another broker.
     async fn forward(
         &self,
         broker: BrokerId,
         request: v1::SearchRequest,
         until: Instant,
-    ) -> Result<Option<v1::SearchResponse>, Failure> {
+    ) -> Result<v1::SearchResponse, PeerError> {
         // The last record can exceed the size limit, with its key and its value as JSON.
         let max_record_bytes = self.context.config.limits.max_inflated_bytes + 2 * MAX_JSON_BYTES;
         let max_bytes = MAX_RESPONSE_BYTES + max_record_bytes;
         let call = |channel, request| async move {
-            match ConsumerServiceClient::new(channel)
-                .max_decoding_message_size(max_bytes)
-                .search(request)
-                .await
-            {
-                Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-                result => result.map(|response| response.map(Some)),
-            }
+            ConsumerServiceClient::new(channel).max_decoding_message_size(max_bytes).search(request).await
         };
         self.local.peers.long_poll(broker, until, request, call).await
     }

@@ -18,13 +18,13 @@ pub use batches::Matches;
 use options::Options;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_cluster_logs::caller::{Access, Caller, Source};
+use thalweg_cluster_logs::caller::{Access, CallOrigin, Caller};
 use thalweg_cluster_logs::{BrokerContext, CallFuture, LocalBroker, Logs};
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::batch::BatchError;
 use thalweg_proto::v1;
 use thalweg_runtime::byte_budget::Charge;
-use thalweg_schema::{RecordReader, Rights};
+use thalweg_schema_rules::{RecordReader, Rights};
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::batch::BatchError;
 use tokio::sync::Semaphore;
 use tonic_prost::prost::Message;
 use turns::Turns;
@@ -82,18 +82,28 @@ impl Searches {
         Box::pin(async move {
             let ranges = std::mem::take(&mut request.ranges);
             options::check_ranges(&ranges)?;
-            request.decode &= self.schemas.has_registry();
+            let wants_json = request.decode;
             let _turn = match caller.access.principal() {
                 Some(principal) => Some(self.turns.wait(principal).await?),
                 None => None,
             };
-            let options = Arc::new(Options::of(&self.context, caller, request)?);
+            let mut options = Options::of(&self.context, caller, request)?;
+            options.request.decode =
+                (wants_json || options.filter.names_field()) && self.schemas.has_registry();
+            let options = Arc::new(options);
             // If the caller cancels the search, the searched bytes are unknown, so the whole budget counts.
             let mut cost = QuotaCost { access: &caller.access, bytes: options.budget.searched_bytes };
-            let response = match caller.source {
-                Source::Client => self.at_leaders(&options, ranges).await,
-                Source::Server { .. } => range::search_all(self, &options, ranges, options.budget).await?,
+            let mut response = match caller.source {
+                CallOrigin::Client => self.at_leaders(&options, ranges).await,
+                CallOrigin::Server { .. } => {
+                    range::search_all(self, &options, ranges, options.budget).await?
+                }
             };
+            if !wants_json {
+                for found in response.results.iter_mut().flat_map(|result| &mut result.records) {
+                    found.decoded = None;
+                }
+            }
             // The matches count against the quota when they are sent.
             let response_bytes = response.encoded_len();
             cost.bytes = (response.searched_bytes as usize).saturating_sub(response_bytes);

@@ -5,11 +5,11 @@ use std::time::Duration;
 use thalweg_cluster_logs::BrokerContext;
 use thalweg_cluster_logs::api::DEFAULT_ANSWER_BYTES;
 use thalweg_cluster_logs::caller::Caller;
+use thalweg_cluster_logs::errors::{another_topic, unknown_topic};
 use thalweg_cluster_logs::logs::{Isolation, MAX_PARTITIONS, PartitionRef};
-use thalweg_core::{PartitionId, TopicId};
 use thalweg_filter::Filter;
-use thalweg_partition::errors::{another_topic, unknown_topic};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::{PartitionId, TopicId};
 use tokio::time::Instant;
 
 /// The maximum size of the records in a response that a request may ask for.

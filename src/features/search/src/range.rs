@@ -6,16 +6,16 @@ use crate::{DecodingSearch, LEADER_WAIT, RESPONSE_MARGIN, Searches};
 use bytes::Bytes;
 use std::ops::Range;
 use std::sync::Arc;
+use thalweg_cluster_logs::errors;
 use thalweg_cluster_logs::logs::{
     Deadlines, FoundOffset, Isolation, OffsetQuery, OffsetsRequest, PartitionRef, ReadRequest,
 };
-use thalweg_core::batch::{BatchHeader, BatchIter};
-use thalweg_core::{ErrorCode, Offset, PartitionId};
-use thalweg_partition::errors;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::blocking;
 use thalweg_runtime::byte_budget::Charge;
-use thalweg_schema::Times;
+use thalweg_schema_rules::Times;
+use thalweg_types::batch::{BatchHeader, BatchIter};
+use thalweg_types::{ErrorCode, Offset, PartitionId};
 use tokio::time::{Instant, timeout_at};
 
 /// The size of the first chunk of a range. Each further chunk is twice as large as the one before.

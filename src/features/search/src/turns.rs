@@ -4,9 +4,9 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::Principal;
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
+use thalweg_types::access::Principal;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 

@@ -1,16 +1,16 @@
 //! [`Backups`]: saves the descriptions of topics, and a checkpoint with the offsets of their groups.
 
-use crate::duty::Round;
 use crate::offsets::{Snapshot, save_checkpoint};
+use crate::rounds::Round;
 use crate::{AT_ONCE, Tiering, api_error};
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
-use thalweg_core::TopicId;
-use thalweg_core::metadata::TopicImage;
-use thalweg_partition::tier::BrokerTier;
+use thalweg_cluster_logs::local::partitions::BrokerTier;
+use thalweg_metadata::TopicImage;
+use thalweg_object_store::TierError;
+use thalweg_object_store::topics::{self, SavedGroups, SavedTopic};
 use thalweg_proto::ApiError;
-use thalweg_tier::TierError;
-use thalweg_tier::topics::{self, SavedGroups, SavedTopic};
+use thalweg_types::TopicId;
 
 /// How many unchanged descriptions each round compares with the object store.
 const VERIFIED_PER_ROUND: usize = 100;

@@ -4,16 +4,16 @@
 //! not delete what the other history needs. So each history regularly writes a mark with its position. These
 //! are the only objects, besides the descriptions of topics, that are written more than once.
 
-use crate::TierError;
-use crate::encoding::{get_checked, put_checked};
 use bytes::Buf;
+use data_encoding::HEXLOWER;
 use futures_util::TryStreamExt;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore};
 use ring::digest::{SHA256, digest};
 use std::time::Duration;
-use thalweg_core::MetadataVersion;
-use thalweg_core::metadata::{MetadataImage, Position};
+use thalweg_metadata::{MetadataImage, Position};
+use thalweg_object_store::{TierError, delete, get_checked, put_checked};
+use thalweg_types::MetadataVersion;
 
 /// The version in the mark of a history that has seen another one.
 const CONTESTED: u64 = u64::MAX;
@@ -132,7 +132,7 @@ async fn find_users(
             false => users = Users::NotKnownYet,
         }
     }
-    if let Err(error) = crate::delete(store, old).await {
+    if let Err(error) = delete(store, old).await {
         tracing::debug!(%error, "could not delete old marks; the next round tries again");
     }
     Ok(users)
@@ -146,7 +146,7 @@ pub async fn claim(store: &dyn ObjectStore, owner: &str, image: &MetadataImage) 
         list(store, owner).await?.into_iter().map(|mark| mark.location).filter(|key| *key != own),
     );
     let count = others.len();
-    crate::delete(store, others).await.map(|()| count)
+    delete(store, others).await.map(|()| count)
 }
 
 /// Whether a cluster has seen another user of its folder, and nobody has claimed the folder since.
@@ -177,7 +177,7 @@ fn key(owner: &str, image: &MetadataImage) -> Path {
 /// The name of the mark of a leadership. It has only a hash of the id, because one of these ids is a secret.
 fn name(position: Position, image: &MetadataImage) -> String {
     let hash = digest(&SHA256, &position.leadership.map_or([0; 16], |id| id.0));
-    let hex = String::from_iter(hash.as_ref()[..16].iter().map(|byte| format!("{byte:02x}")));
+    let hex = HEXLOWER.encode(&hash.as_ref()[..16]);
     format!("{hex}-{}", image.recovered_at())
 }
 

@@ -1,42 +1,9 @@
-//! The traits through which other features take part in backups and restores.
+//! The trait through which the schema registry takes part in backups and restores.
 
 use std::collections::BTreeMap;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_partition::tier::BrokerTier;
-use thalweg_proto::v1;
-use thalweg_runtime::byte_budget::Charge;
-
-/// The committed offsets of consumer groups.
-pub trait GroupOffsets: Send + Sync {
-    /// Serves ListGroups.
-    fn list_groups<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: v1::ListGroupsRequest,
-    ) -> CallFuture<'a, (v1::ListGroupsResponse, Charge)>;
-
-    /// Serves FetchOffsets.
-    fn fetch_offsets<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: v1::FetchOffsetsRequest,
-    ) -> CallFuture<'a, (v1::FetchOffsetsResponse, Charge)>;
-
-    /// Commits those of the saved offsets for which the group waits, also if it has members.
-    fn restore_offsets<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: v1::CommitOffsetsRequest,
-    ) -> CallFuture<'a, v1::CommitOffsetsResponse>;
-
-    /// Serves CommitOffsets.
-    fn commit_offsets<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: v1::CommitOffsetsRequest,
-    ) -> CallFuture<'a, (v1::CommitOffsetsResponse, Charge)>;
-}
+use thalweg_cluster_logs::local::partitions::BrokerTier;
 
 /// The backup of the schema registry.
 pub trait SchemaBackup: Send + Sync {

@@ -1,60 +1,72 @@
-//! The cluster-wide part of tiered storage (ADR 49).
+//! The cluster-wide part of tiered storage (design/tiering.md).
 //!
 //! [`Tiering`] checks the object store, detects other clusters that use this cluster's folder, and backs up
 //! and restores topics. The partition engine uploads and reads the records of each partition.
 #![forbid(unsafe_code)]
 
 mod backup;
-mod duty;
+pub mod histories;
 mod hooks;
 mod list;
 mod offsets;
 mod purge;
 mod restore;
+mod rounds;
 mod settings;
 mod skip;
 mod watch;
 
-pub use hooks::{GroupOffsets, RestoredSchemas, SchemaBackup};
+pub use hooks::{RestoredSchemas, SchemaBackup};
 pub use watch::check_at_start;
 
 use std::sync::Arc;
-use thalweg_cluster_logs::{LocalBroker, Logs};
-use thalweg_core::ErrorCode;
-use thalweg_partition::tier::BrokerTier;
+use thalweg_cluster_logs::LocalBroker;
+use thalweg_cluster_logs::local::partitions::BrokerTier;
+use thalweg_cluster_tasks::ClusterTasks;
+use thalweg_object_store::{StoreLocation, TierError};
+use thalweg_offset_import::OffsetImporter;
 use thalweg_proto::ApiError;
-use thalweg_tier::TierError;
+use thalweg_types::ErrorCode;
 
 /// How many requests of one call or round run at the same time.
 const AT_ONCE: usize = 16;
 /// The same limit for the small requests to the object store for which an administrator waits.
 const SMALL_REQUESTS_AT_ONCE: usize = 64;
 
+/// The settings of tiered storage that all brokers need alike.
+#[derive(Debug, Clone, Default)]
+pub struct TieringSettings {
+    /// The location of the broker's object store.
+    pub location: Option<StoreLocation>,
+    /// Whether new topics are tiered, unless their settings say otherwise.
+    pub is_default: bool,
+}
+
 /// The tiering operations of a broker. A broker without an object store refuses them.
 pub struct Tiering {
     local: Arc<LocalBroker>,
-    logs: Arc<dyn Logs>,
-    groups: Arc<dyn GroupOffsets>,
+    tasks: Arc<ClusterTasks>,
+    offsets: Arc<OffsetImporter>,
     schemas: Arc<dyn SchemaBackup>,
-    is_default: bool,
+    settings: TieringSettings,
     restores: restore::Jobs,
 }
 
 impl Tiering {
-    /// With `is_default`, new topics are tiered unless their settings say otherwise. Starts no task.
+    /// Creates the feature. Starts no task: see [`watch`](Self::watch).
     pub fn new(
         local: Arc<LocalBroker>,
-        logs: Arc<dyn Logs>,
-        groups: Arc<dyn GroupOffsets>,
+        tasks: Arc<ClusterTasks>,
+        offsets: Arc<OffsetImporter>,
         schemas: Arc<dyn SchemaBackup>,
-        is_default: bool,
+        settings: TieringSettings,
     ) -> Tiering {
-        Tiering { local, logs, groups, schemas, is_default, restores: restore::Jobs::default() }
+        Tiering { local, tasks, offsets, schemas, settings, restores: restore::Jobs::default() }
     }
 
     /// Errors: `UNSUPPORTED` if this broker has no object store.
     fn tier(&self) -> Result<&BrokerTier, ApiError> {
-        let Some(tier) = self.local.engine.replicas.tier() else {
+        let Some(tier) = self.local.partitions.tier() else {
             let broker = self.local.config.node_id;
             let message =
                 format!("broker {broker} has no object store; start all brokers with --object-store");

@@ -5,10 +5,10 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use std::time::Duration;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_core::TopicId;
+use thalweg_object_store::topics::{self, SavedTopic};
+use thalweg_object_store::{ObjectStore, TierError};
 use thalweg_proto::v1;
-use thalweg_tier::topics::{self, SavedTopic};
-use thalweg_tier::{ObjectStore, TierError};
+use thalweg_types::TopicId;
 use tokio::time::timeout;
 
 /// The most topics on a page.

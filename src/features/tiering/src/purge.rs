@@ -4,12 +4,12 @@ use crate::api_error;
 use crate::backup::load_description;
 use std::collections::BTreeSet;
 use thalweg_cluster_logs::LocalBroker;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::tier::TierChange;
-use thalweg_core::{ErrorCode, TopicId};
-use thalweg_partition::tier::BrokerTier;
+use thalweg_cluster_logs::local::partitions::BrokerTier;
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::tier::TierChange;
+use thalweg_object_store::{TierError, topics};
 use thalweg_proto::ApiError;
-use thalweg_tier::{TierError, topics};
+use thalweg_types::{ErrorCode, TopicId};
 
 /// The state between two rounds.
 #[derive(Default)]
@@ -43,13 +43,13 @@ impl Purges {
 /// Whether a purged topic was undeleted in a history that the controllers have lost. Brokers have
 /// then set it aside, and a user decides about it.
 async fn is_in_use(local: &LocalBroker, id: TopicId) -> Result<bool, ApiError> {
-    if !local.engine.metadata.snapshot().was_recovered() {
+    if !local.context.metadata.snapshot().was_recovered() {
         return Ok(false);
     }
     let set_aside = local.all_set_aside_topics().await.ok_or_else(|| {
         ApiError::new(ErrorCode::ControllerNotAvailable, "the controllers do not list the set-aside topics")
     })?;
-    let is_restored = !local.engine.metadata.snapshot().topics_to_purge().contains(&id);
+    let is_restored = !local.context.metadata.snapshot().topics_to_purge().contains(&id);
     Ok(is_restored || set_aside.values().any(|topic| topic.id == id))
 }
 
@@ -66,7 +66,7 @@ async fn mark_deleted(tier: &BrokerTier, id: TopicId) -> Result<(), TierError> {
 
 async fn purge(local: &LocalBroker, tier: &BrokerTier, id: TopicId) -> Result<(), TierError> {
     topics::purge(tier.objects(), tier.owner(), id).await?;
-    if let Err(error) = (local.tier.propose)(TierChange::Purged(id)).await {
+    if let Err(error) = local.partitions.change_tier(TierChange::Purged(id)).await {
         tracing::debug!(%error, "the controllers have not noted that a topic's objects are deleted");
     }
     Ok(())

@@ -2,9 +2,8 @@
 
 use crate::Tiering;
 use std::collections::BTreeMap;
-use thalweg_core::ErrorCode;
-use thalweg_core::metadata::features::TIER_LEVEL;
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
 
 /// The setting that makes a topic tiered.
 pub const ENABLE: &str = "remote.storage.enable";
@@ -24,8 +23,7 @@ impl Tiering {
     /// Makes a new topic tiered if that is the default, and checks its settings.
     pub fn apply_default(&self, settings: &mut BTreeMap<String, String>) -> Result<(), ApiError> {
         let is_compacted = settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
-        let level = self.local.engine.metadata.image().feature_level();
-        if self.is_default && !is_compacted && level >= TIER_LEVEL {
+        if self.settings.is_default && !is_compacted {
             settings.entry(ENABLE.to_owned()).or_insert_with(|| "true".to_owned());
         }
         self.check_settings(settings, "configs")

@@ -3,12 +3,12 @@
 use crate::Tiering;
 use futures_util::FutureExt;
 use thalweg_cluster_logs::CallFuture;
-use thalweg_cluster_logs::caller::{Caller, Source};
-use thalweg_cluster_logs::peers::failure::Failure;
+use thalweg_cluster_logs::caller::{CallOrigin, Caller};
+use thalweg_cluster_logs::peers::failure::PeerError;
 use thalweg_cluster_logs::retry::{Leader, LeaderCall};
-use thalweg_core::Offset;
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::Offset;
 use tokio::time::Instant;
 
 impl Tiering {
@@ -19,7 +19,7 @@ impl Tiering {
         request: v1::SkipLostSegmentRequest,
     ) -> CallFuture<'a, v1::SkipLostSegmentResponse> {
         Box::pin(async move {
-            if matches!(caller.source, Source::Server { .. }) {
+            if matches!(caller.source, CallOrigin::Server { .. }) {
                 return self.skip_here(&request).await;
             }
             let until = self.local.until(caller.deadline);
@@ -28,7 +28,7 @@ impl Tiering {
                 topic_id: &[],
                 partition: request.partition,
                 is_idempotent: true,
-                if_invalid: Failure::Rejected,
+                if_invalid: PeerError::Rejected,
                 until,
             };
             self.local.at_leader(call, |leader| self.skip_at(leader, request.clone(), until).boxed()).await
@@ -40,9 +40,9 @@ impl Tiering {
         leader: Leader,
         request: v1::SkipLostSegmentRequest,
         until: Instant,
-    ) -> Result<v1::SkipLostSegmentResponse, Failure> {
+    ) -> Result<v1::SkipLostSegmentResponse, PeerError> {
         let Leader::Remote(leader) = leader else {
-            return self.skip_here(&request).await.map_err(Failure::of_error);
+            return self.skip_here(&request).await.map_err(PeerError::of_error);
         };
         let call = |channel, request| async move {
             AdminServiceClient::new(channel).skip_lost_segment(request).await
@@ -54,7 +54,7 @@ impl Tiering {
         &self,
         request: &v1::SkipLostSegmentRequest,
     ) -> Result<v1::SkipLostSegmentResponse, ApiError> {
-        let partition = self.local.engine.led_here(&request.topic, request.partition)?;
+        let partition = self.local.partitions.led(&request.topic, request.partition)?;
         let gap = thalweg_partition::tier::skip_lost_segment(&partition, Offset(request.offset)).await?;
         Ok(v1::SkipLostSegmentResponse { first_offset: gap.start.get(), next_offset: gap.end.get() })
     }

@@ -1,23 +1,26 @@
 //! Checks regularly that the object store works and that no other cluster uses this one's folder. One broker
-//! also saves topics, offsets and schemas, and deletes the objects of deleted topics. Each of these duties has
+//! also saves topics, offsets and schemas, and deletes the objects of deleted topics. Each of these tasks has
 //! its own loop, so a slow or failing one holds back no other.
 
 use crate::backup::Backups;
-use crate::duty::{Duty, Round, Rounds};
+use crate::histories::{self, Marker, Users};
+use crate::offsets::THINNING;
 use crate::purge::Purges;
+use crate::rounds::{Round, RoundSchedule, Rounds};
 use crate::{Tiering, api_error};
-use futures_util::future::{BoxFuture, join};
+use futures_util::future::BoxFuture;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::{BrokerId, ErrorCode};
-use thalweg_partition::problems::ProblemKind;
-use thalweg_partition::tier::{BrokerTier, Work};
+use thalweg_cluster_logs::local::partitions::{BrokerTier, Work};
+use thalweg_cluster_logs::problems::ProblemKind;
+use thalweg_cluster_tasks::{ClusterTask, Demand, NOT_SET, TaskSpec, run_while};
+use thalweg_metadata::MetadataImage;
+use thalweg_object_store::{CheckError, TierError};
 use thalweg_proto::{ApiError, v1};
-use thalweg_tier::histories::{self, Marker, Users};
-use thalweg_tier::{CheckError, TierError};
+use thalweg_types::{BrokerId, ErrorCode};
 use tokio::time::Instant;
 
 /// How long the check may delay the start.
@@ -27,6 +30,8 @@ const QUIET_ROUNDS: u32 = 5;
 /// After how many consecutive rounds with another user the folder counts as shared. A single round may only
 /// have seen a leadership that is newer than this broker's metadata.
 const CONTESTED_ROUNDS: u32 = 2;
+/// A cluster-wide task is overdue after this many intervals, which are 15 minutes by default.
+const LATE_INTERVALS: u32 = 90;
 /// The subject of the problem that another history has used the folder.
 const SHARED: &str = "folder in the object store";
 
@@ -54,8 +59,24 @@ fn is_in_use(image: &MetadataImage) -> bool {
         || image.deleted_topics().any(|deleted| deleted.topic.uses_tier())
 }
 
+/// The description of one of the cluster-wide tasks of tiered storage.
+pub(crate) fn task_spec(name: &str, consequence: &str, interval: Duration) -> TaskSpec {
+    TaskSpec {
+        name: name.to_owned(),
+        kind: ProblemKind::ObjectStore,
+        consequence: consequence.to_owned(),
+        remedy: "see docs/runbooks/cluster-tasks.md",
+        tolerance: interval * LATE_INTERVALS,
+        settings: BTreeMap::new(),
+    }
+}
+
+fn demand(image: &MetadataImage) -> Demand {
+    if is_in_use(image) { Demand::Continuous } else { Demand::Idle }
+}
+
 async fn check(tier: &BrokerTier, me: BrokerId) -> Result<(), CheckError> {
-    thalweg_tier::check(tier.objects(), tier.owner(), &format!("broker-{me}")).await
+    thalweg_object_store::check(tier.objects(), tier.owner(), &format!("broker-{me}")).await
 }
 
 /// Finds a wrong bucket, region, key or permission, before any topic uses the object store. Later, a broker
@@ -89,39 +110,75 @@ impl Tiering {
         Box::pin(async move {
             tokio::select! {
                 biased;
-                () = self.local.engine.shutdown.triggered() => {}
-                _ = join(self.run_duties(interval), self.recover_offsets(interval)) => {}
+                () = self.local.context.shutdown.triggered() => {}
+                () = self.run_tasks(interval) => {}
             }
         })
     }
 
-    async fn run_duties(&self, interval: Duration) {
-        let Ok(tier) = self.tier() else { return self.report_missing_store(interval).await };
-        let me = self.local.engine.me;
+    async fn run_tasks(&self, interval: Duration) {
+        let spec = |work: Work| task_spec(work.name, work.consequence, interval);
+        let topics = self.tasks.add(TaskSpec { settings: self.shared_flags(), ..spec(SAVING_TOPICS) });
+        let Ok(tier) = self.tier() else {
+            // This broker still compares its settings with those of the elected one.
+            let comparing = topics.run(|_| Demand::Idle, || async {}, || {});
+            tokio::join!(comparing, self.report_missing_store(interval));
+            return;
+        };
+        let schemas = self.tasks.add(spec(SAVING_SCHEMAS));
+        let purges = self.tasks.add(spec(PURGING));
         let rounds = Rounds::default();
+        let forget = |works: &[Work]| works.iter().for_each(|work| tier.retain_failures(*work, |_| false));
         tokio::join!(
+            run_while(
+                &self.local.context,
+                is_in_use,
+                || self.run_checks(tier, rounds.schedule(tier, CHECKING)),
+                || forget(&[CHECKING]),
+            ),
+            topics.run(
+                demand,
+                || self.save_topics(tier, &topics, rounds.schedule(tier, SAVING_TOPICS)),
+                || forget(&[SAVING_TOPICS, THINNING]),
+            ),
+            schemas.run(
+                demand,
+                || self.save_schemas(tier, &schemas, rounds.schedule(tier, SAVING_SCHEMAS)),
+                || forget(&[SAVING_SCHEMAS]),
+            ),
+            purges.run(
+                demand,
+                || self.purge_topics(tier, &purges, rounds.schedule(tier, PURGING)),
+                || forget(&[PURGING]),
+            ),
+            self.recover_offsets(tier, interval),
             self.run_rounds(tier, &rounds),
-            self.run_checks(tier, rounds.duty(tier, CHECKING)),
-            self.run_topic_saves(tier, rounds.duty(tier, SAVING_TOPICS).if_first(me)),
-            self.run_schema_saves(tier, rounds.duty(tier, SAVING_SCHEMAS).if_first(me)),
-            self.run_purges(tier, rounds.duty(tier, PURGING).if_first(me)),
         );
     }
 
+    /// The flags that all brokers need alike.
+    fn shared_flags(&self) -> BTreeMap<String, String> {
+        let location = self.settings.location.as_ref().map_or(NOT_SET.to_owned(), ToString::to_string);
+        BTreeMap::from([
+            ("--object-store".to_owned(), location),
+            ("--remote-storage-by-default".to_owned(), self.settings.is_default.to_string()),
+        ])
+    }
+
     async fn report_missing_store(&self, interval: Duration) {
-        let engine = &self.local.engine;
+        let context = &self.local.context;
         let message =
             "topics use the object store, but this broker has none; it cannot read their old records";
         loop {
-            if is_in_use(&engine.metadata.snapshot()) {
-                engine.problems.set(
+            if is_in_use(&context.metadata.snapshot()) {
+                context.problems.set(
                     ProblemKind::ObjectStore,
                     CHECKING.name,
                     message,
                     "start it with --object-store",
                 );
             } else {
-                engine.problems.clear(ProblemKind::ObjectStore, CHECKING.name);
+                context.problems.clear(ProblemKind::ObjectStore, CHECKING.name);
             }
             tokio::time::sleep(interval).await;
         }
@@ -133,13 +190,12 @@ impl Tiering {
         let mut contested_rounds = 0;
         loop {
             let begun = Instant::now();
-            if !is_in_use(&self.local.engine.metadata.snapshot()) {
+            if !is_in_use(&self.local.context.metadata.snapshot()) {
                 tier.retain_failures(MARKING, |_| false);
-                rounds.publish(None);
             } else if self.local.wait_for_current_metadata().await {
-                let image = self.local.engine.metadata.snapshot();
+                let image = self.local.context.metadata.snapshot();
                 let users = self.find_users(tier, &image, &mut marker, &mut contested_rounds).await;
-                rounds.publish(Some(Round { begun, image, users }));
+                rounds.publish(Round { begun, image, users });
                 if let Some(users) = users.filter(|users| *users != Users::Unmarked) {
                     tier.set_only_user(users == Users::OnlyThis, begun);
                     let pause = tier.long_interval() - tier.interval();
@@ -172,7 +228,7 @@ impl Tiering {
             marked => marked.ok()?,
         };
         *contested_rounds = if users == Users::Others { contested_rounds.saturating_add(1) } else { 0 };
-        let problems = &self.local.engine.problems;
+        let problems = &self.local.context.problems;
         if *contested_rounds >= CONTESTED_ROUNDS {
             let message = "restored controllers or a copy of this cluster have used its folder in the \
                 object store, so no object is deleted and the offsets of groups are not saved";
@@ -185,42 +241,44 @@ impl Tiering {
     }
 
     /// Tries each kind of request at first and after a failed round, until all of them succeed.
-    async fn run_checks(&self, tier: &BrokerTier, mut duty: Duty<'_>) {
+    async fn run_checks(&self, tier: &BrokerTier, mut schedule: RoundSchedule<'_>) {
+        let mut has_passed = false;
         loop {
-            let mut has_passed = false;
-            while let Some(round) = duty.next().await {
-                if !has_passed || matches!(round.users, None | Some(Users::Unmarked)) {
-                    let checked = check(tier, self.local.engine.me).await;
-                    has_passed = checked.is_ok();
-                    duty.finish(&checked);
-                }
+            let round = schedule.next().await;
+            if !has_passed || matches!(round.users, None | Some(Users::Unmarked)) {
+                let checked = check(tier, self.local.context.me).await;
+                has_passed = checked.is_ok();
+                schedule.finish(&checked);
             }
         }
     }
 
-    async fn run_topic_saves(&self, tier: &BrokerTier, mut duty: Duty<'_>) {
+    async fn save_topics(&self, tier: &BrokerTier, task: &ClusterTask<'_>, mut schedule: RoundSchedule<'_>) {
+        let mut backups = Backups::default();
         loop {
-            let mut backups = Backups::default();
-            while let Some(round) = duty.next().await {
-                duty.finish(&backups.save(self, tier, &round).await);
-            }
+            let round = schedule.next().await;
+            let result = backups.save(self, tier, &round).await;
+            schedule.finish(&result);
+            task.end_attempt(&result);
         }
     }
 
-    async fn run_schema_saves(&self, tier: &BrokerTier, mut duty: Duty<'_>) {
+    async fn save_schemas(&self, tier: &BrokerTier, task: &ClusterTask<'_>, mut schedule: RoundSchedule<'_>) {
         loop {
-            if duty.next().await.is_some() {
-                duty.finish(&self.schemas.save(tier).await.map_err(|error| error.message));
-            }
+            schedule.next().await;
+            let result = self.schemas.save(tier).await.map_err(|error| error.message);
+            schedule.finish(&result);
+            task.end_attempt(&result);
         }
     }
 
-    async fn run_purges(&self, tier: &BrokerTier, mut duty: Duty<'_>) {
+    async fn purge_topics(&self, tier: &BrokerTier, task: &ClusterTask<'_>, mut schedule: RoundSchedule<'_>) {
+        let mut purges = Purges::default();
         loop {
-            let mut purges = Purges::default();
-            while let Some(round) = duty.next().await {
-                duty.finish(&purges.run(&self.local, tier, &round.image).await);
-            }
+            let round = schedule.next().await;
+            let result = purges.run(&self.local, tier, &round.image).await;
+            schedule.finish(&result);
+            task.end_attempt(&result);
         }
     }
 
@@ -236,7 +294,7 @@ impl Tiering {
                 let message = "the controllers do not confirm the metadata; retry";
                 return Err(ApiError::new(ErrorCode::ControllerNotAvailable, message));
             }
-            let image = self.local.engine.metadata.snapshot();
+            let image = self.local.context.metadata.snapshot();
             let others = histories::claim(tier.objects(), tier.owner(), &image).await.map_err(api_error)?;
             Ok(v1::ClaimStoreResponse { other_users: u32::try_from(others).unwrap_or(u32::MAX) })
         })

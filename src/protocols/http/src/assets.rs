@@ -10,7 +10,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use std::io::Read;
 use std::sync::LazyLock;
-use thalweg_core::crc32c;
+use thalweg_types::crc32c;
 use tonic::body::Body;
 
 /// The path, the type and the content of each file.

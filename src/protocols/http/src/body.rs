@@ -11,11 +11,11 @@ use http_body_util::{BodyExt, Limited};
 use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
 use thalweg_proto::v1::DescribeCallerRequest;
 use thalweg_proto::v1::access_service_client::AccessServiceClient;
 use thalweg_runtime::blocking;
+use thalweg_types::ErrorCode;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::body::Body;
@@ -229,11 +229,15 @@ impl<'a> Reader<'a> {
 
 /// A body that must be JSON, without its byte-order mark.
 pub(crate) fn as_utf8(body: &[u8]) -> Result<&[u8], HttpError> {
-    if body.starts_with(b"\xff\xfe")
-        || body.starts_with(b"\xfe\xff")
-        || body.iter().take(2).any(|byte| *byte == 0)
-    {
-        return Err(HttpError::invalid("the body is UTF-16 text", "convert it: iconv -f UTF-16 -t UTF-8"));
-    }
+    refuse_utf16(body)?;
     Ok(body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body))
+}
+
+/// Fails if a body that is to be divided or parsed is UTF-16 text.
+pub(crate) fn refuse_utf16(body: &[u8]) -> Result<(), HttpError> {
+    let Some(encoding) = thalweg_json::utf16_encoding(body) else { return Ok(()) };
+    Err(HttpError::invalid(
+        format!("the body is {encoding} text"),
+        "convert it to UTF-8, for example with iconv",
+    ))
 }

@@ -11,7 +11,7 @@ use flate2::read::{ZlibDecoder, ZlibEncoder};
 use http::header::{COOKIE, ORIGIN};
 use http::{HeaderMap, HeaderValue};
 use std::io::Read;
-use thalweg_core::crc32c;
+use thalweg_types::crc32c;
 
 /// The most characters in one part.
 const PART_LEN: usize = 2_800;

@@ -6,18 +6,22 @@ use crate::upstream::Upstream;
 use crate::{items_response, json_response};
 use http::{HeaderMap, Response, StatusCode};
 use serde_json::{Value, json};
-use thalweg_core::delay::{AFTER_HEADER, AT_HEADER, ID_HEADER};
-use thalweg_core::units::{parse_duration, whole_millis};
-use thalweg_json::{delayed_json, delays_json};
+use thalweg_json::{cancellation_json, delayed_json, delays_json, rescheduling_json};
 use thalweg_proto::v1;
 use thalweg_proto::v1::delay::Due;
 use thalweg_proto::v1::delay_service_client::DelayServiceClient;
 use thalweg_proto::v1::reschedule_delayed_records_request::Due as NewDue;
+use thalweg_types::delay::{AFTER_HEADER, AT_HEADER, ID_HEADER, REPLACE_HEADER};
+use thalweg_types::units::{parse_duration, whole_millis};
 use tonic::body::Body;
 
 /// The record headers of a delay, each with the parameter that does the same.
-const HEADERS: [(&str, &str); 3] =
-    [(AFTER_HEADER, "delay"), (AT_HEADER, "deliver_at"), (ID_HEADER, "delay_id")];
+const HEADERS: [(&str, &str); 4] = [
+    (AFTER_HEADER, "delay"),
+    (AT_HEADER, "deliver_at"),
+    (ID_HEADER, "delay_id"),
+    (REPLACE_HEADER, "replace"),
+];
 /// The topic setting with which these headers delay a record.
 const HEADERS_SETTING: &str = "delay.header.enable";
 
@@ -25,19 +29,20 @@ fn delays(upstream: Upstream) -> DelayServiceClient<Upstream> {
     DelayServiceClient::new(upstream).max_decoding_message_size(usize::MAX)
 }
 
-/// Takes the parameters `delay`, `deliver_at` and `delay_id` of a write.
+/// Takes the parameters `delay`, `deliver_at`, `delay_id` and `replace` of a write.
 pub(crate) fn parse(query: &mut Query) -> Result<Option<v1::Delay>, HttpError> {
     let due = take_due(query)?;
     let id = query.text("delay_id")?;
+    let replace = query.flag("replace")?.unwrap_or(false);
     match due {
-        Some(_) => Ok(Some(v1::Delay { due, id })),
-        None if id.is_empty() => Ok(None),
+        Some(_) => Ok(Some(v1::Delay { due, id, replace })),
+        None if id.is_empty() && !replace => Ok(None),
         None => Err(needs_one_time()),
     }
 }
 
 /// Refuses a delay header that would have no effect: one of the `request` that is not among the headers
-/// `of_records`, or one beside a `delay` from the parameters. Also refuses a delay without a unit.
+/// `of_records`, or one beside a `delay` from the parameters.
 pub(crate) fn check_headers(
     request: &HeaderMap,
     of_records: &[v1::Header],
@@ -53,11 +58,6 @@ pub(crate) fn check_headers(
             format!("{message}; use the parameter {parameter}"),
             "remove the header",
         ));
-    }
-    for header in of_records.iter().filter(|header| header.key == AFTER_HEADER) {
-        parse_duration(&String::from_utf8_lossy(header.value.as_deref().unwrap_or_default())).map_err(
-            |error| HttpError::invalid(format!("the header {AFTER_HEADER}: {error}"), "correct the header"),
-        )?;
     }
     Ok(())
 }
@@ -81,13 +81,9 @@ pub(crate) async fn check_topic(
     Err(HttpError::invalid(message, "use the parameter delay or deliver_at"))
 }
 
-/// The response to a change of delayed records. It is an error if the change was `too_late` for some.
-fn change_response(answer: Value, too_late: u64) -> Response<Body> {
-    let failure = (too_late > 0).then(|| {
-        let message = format!("the delivery of {too_late} of the records has begun, so they are not changed");
-        HttpError::refused(StatusCode::CONFLICT, message, "expect these records in the topic")
-    });
-    items_response(answer, failure.as_slice())
+/// The response to a change of delayed records. It is an error if the change has not reached all of them.
+fn change_response(answer: Value, error: Option<&v1::Error>) -> Response<Body> {
+    items_response(answer, error.map(HttpError::from).as_slice())
 }
 
 /// Takes the parameters `delay` and `deliver_at`.
@@ -155,8 +151,8 @@ pub(crate) async fn cancel(
         partition: query.number("partition")?,
     };
     query.finish()?;
-    let counts = delays(upstream).cancel_delayed_records(request).await?.into_inner();
-    Ok(change_response(json!({"cancelled": counts.cancelled, "too_late": counts.too_late}), counts.too_late))
+    let response = delays(upstream).cancel_delayed_records(request).await?.into_inner();
+    Ok(change_response(cancellation_json(&response), response.error.as_ref()))
 }
 
 /// Serves `PATCH /topics/NAME/delayed`.
@@ -175,8 +171,6 @@ pub(crate) async fn reschedule(
     };
     let request =
         v1::RescheduleDelayedRecordsRequest { topic: topic.to_owned(), ids, partition, due: Some(due) };
-    let v1::RescheduleDelayedRecordsResponse { rescheduled, too_late, due_ms } =
-        delays(upstream).reschedule_delayed_records(request).await?.into_inner();
-    let answer = json!({"rescheduled": rescheduled, "too_late": too_late, "due_ms": due_ms});
-    Ok(change_response(answer, too_late))
+    let response = delays(upstream).reschedule_delayed_records(request).await?.into_inner();
+    Ok(change_response(rescheduling_json(&response), response.error.as_ref()))
 }

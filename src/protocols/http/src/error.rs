@@ -5,8 +5,9 @@ use crate::json_response;
 use http::header::{ALLOW, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, Response, StatusCode};
 use serde_json::{Value, json};
-use thalweg_core::{ErrorCode, Retriable};
 use thalweg_proto::{ApiError, grpc_code, v1};
+use thalweg_types::message_id::{ID_REUSED, WRITE_ENDED};
+use thalweg_types::{ErrorCode, Retriable};
 use tonic::body::Body;
 use tonic::{Code, Status};
 
@@ -89,7 +90,14 @@ impl HttpError {
 
     /// Whether a write with this error may have happened.
     pub(crate) fn maybe_written(&self) -> bool {
-        self.error.is_after_written() || (self.status.is_server_error() && self.error.maybe_written())
+        self.error.is_after_written()
+            || self.contradicts_earlier_write()
+            || (self.status.is_server_error() && self.error.maybe_written())
+    }
+
+    /// Whether an earlier write with the same id had other records. It may have stored some of the refused ones.
+    pub(crate) fn contradicts_earlier_write(&self) -> bool {
+        self.error.message.contains(ID_REUSED)
     }
 
     /// Whether the same request can succeed later.
@@ -212,7 +220,10 @@ fn remedy(error: &ApiError, status: StatusCode) -> &'static str {
             "see what waits with GET /topics/NAME/delayed, or raise the limit"
         }
         (ErrorCode::InvalidRecord, _) if error.field.as_deref() == Some("delay") => {
-            "name one delay or time, at most 366 days from now"
+            "correct the delayed record as the message says; /openapi.json describes delays"
+        }
+        (ErrorCode::InvalidRecord, _) if error.message.contains(WRITE_ENDED) => {
+            "to set it again, send another message id or Idempotency-Key"
         }
         (ErrorCode::InvalidRecord, _) => "send JSON that fits the subject's schema, with encode=true",
         (ErrorCode::UnknownSubject | ErrorCode::UnknownSchema, _) => {
@@ -235,6 +246,14 @@ fn remedy(error: &ApiError, status: StatusCode) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_remedy_for_a_delayed_record_fits_its_cause() {
+        let without_key = ApiError::of_record(0, "a record needs a key").with_field("delay");
+        assert!(HttpError::from(without_key).remedy.contains("as the message says"));
+        let cancelled = ApiError::of_record(0, WRITE_ENDED);
+        assert!(HttpError::from(cancelled).remedy.contains("another message id"));
+    }
 
     #[test]
     fn a_request_is_retriable_if_any_failed_item_is() {

@@ -1,11 +1,13 @@
-//! Lists and describes groups, with their lag.
+//! Lists and describes groups, with their lag, and sets their filters.
 
 use crate::error::HttpError;
 use crate::query::Query;
 use crate::upstream::Upstream;
 use crate::{items_response, json_response};
 use http::{Response, StatusCode};
+use serde::Deserialize;
 use serde_json::{Value, json};
+use thalweg_json::group_filter_json;
 use thalweg_proto::v1;
 use thalweg_proto::v1::group_service_client::GroupServiceClient;
 use tonic::body::Body;
@@ -88,9 +90,39 @@ pub(crate) async fn describe(
     };
     let uncommitted = |some: &v1::UncommittedPartitions| json!({"topic": some.topic, "partitions": some.partitions, "records": some.records});
     let mut described = summary(id, group.state(), group.members.len(), group.total_lag());
+    described["filter"] = json!(Some(&group.filter).filter(|filter| !filter.is_empty()));
     described["partitions"] = group.partitions.iter().map(partition).collect();
     described["uncommitted"] = group.uncommitted.iter().map(uncommitted).collect();
     Ok(json_response(StatusCode::OK, &described))
+}
+
+/// The body of `PATCH /groups/ID`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Change {
+    /// Null removes the filter. The attribute makes the field required, so that an empty object does not.
+    #[serde(deserialize_with = "Option::deserialize")]
+    filter: Option<String>,
+}
+
+/// Serves `PATCH /groups/ID`.
+pub(crate) async fn configure(
+    upstream: Upstream,
+    id: &str,
+    query: Query,
+    body: &[u8],
+) -> Result<Response<Body>, HttpError> {
+    query.finish()?;
+    let remedy = r#"send {"filter": "header.kind=paid"}, or {"filter": null} to remove the filter"#;
+    let change: Change = serde_json::from_slice(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body))
+        .map_err(|error| HttpError::invalid(format!("the body is not valid: {error}"), remedy))?;
+    let request = v1::ConfigureGroupRequest {
+        group_id: id.to_owned(),
+        filter: Some(change.filter.unwrap_or_default()),
+    };
+    let mut client = GroupServiceClient::new(upstream).max_decoding_message_size(usize::MAX);
+    let answer = client.configure_group(request).await?.into_inner();
+    Ok(json_response(StatusCode::OK, &group_filter_json(id, &answer.filter, &answer.offsets)))
 }
 
 async fn descriptions(upstream: Upstream, group_ids: Vec<String>) -> Result<Vec<v1::GroupResult>, HttpError> {

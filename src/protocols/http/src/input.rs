@@ -1,6 +1,6 @@
 //! [`Input`]: how the body of a write is divided into records.
 
-use crate::body::as_utf8;
+use crate::body::{as_utf8, refuse_utf16};
 use crate::cloud_events;
 use crate::error::HttpError;
 use http::HeaderMap;
@@ -74,6 +74,7 @@ impl Input {
         match self {
             Input::Body => visit(body),
             Input::Lines => {
+                refuse_utf16(body)?;
                 let mut lines = body.split_inclusive(|byte| *byte == b'\n');
                 lines.try_for_each(|line| visit(line.strip_suffix(b"\n").unwrap_or(line)))
             }

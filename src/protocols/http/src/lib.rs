@@ -1,5 +1,5 @@
-//! The HTTP front end of a broker: the web console, the public services as gRPC-Web, the HTTP API (ADR 45), and
-//! Confluent's API for schemas.
+//! The HTTP front end of a broker: the web console, the public services as gRPC-Web, the HTTP API
+//! (design/protocols.md), and Confluent's API for schemas.
 //!
 //! It has no access to the broker. Each request becomes gRPC calls in the same process, with the caller's own
 //! credential. So rights, quotas and the audit log exist once. The response to a failed request has its `ApiError` as an
@@ -26,6 +26,7 @@ mod read;
 mod record_headers;
 mod registry;
 mod schemas;
+mod sender;
 mod session;
 mod topics;
 mod upstream;
@@ -167,6 +168,9 @@ impl Front {
             (["topics", name, "delayed"], &Method::DELETE) => delays::cancel(upstream, name, query).await,
             (["groups"], &Method::GET) => groups::list(upstream, query).await,
             (["groups", id], &Method::GET) => groups::describe(upstream, id, query).await,
+            (["groups", id], &Method::PATCH) => {
+                groups::configure(upstream, id, query, &body::read_small(&head, body).await?).await
+            }
             (["queues"], &Method::GET) => queues::list(upstream, query).await,
             (["queues"], _) => Err(HttpError::wrong_method("GET, HEAD")),
             (["queues", id], &Method::GET) => queues::describe(upstream, id, query).await,
@@ -190,7 +194,7 @@ impl Front {
                 dead_jobs::discard(upstream, id, query, &body::read_small(&head, body).await?).await
             }
             (["queues", _, "dead"], _) => Err(HttpError::wrong_method("GET, HEAD")),
-            (["queues", _], _) => Err(HttpError::wrong_method("GET, HEAD, PATCH")),
+            (["queues" | "groups", _], _) => Err(HttpError::wrong_method("GET, HEAD, PATCH")),
             (["queues", _, "receive" | "settle" | "retry" | "redrive" | "discard"], _) => {
                 Err(HttpError::wrong_method("POST"))
             }
@@ -201,7 +205,7 @@ impl Front {
                 session::log_in(upstream, &cookie, query, &head, &body::read_small(&head, body).await?).await
             }
             (["session"], &Method::DELETE) => Ok(session::log_out(upstream, &cookie, &head).await),
-            (["topics"] | ["groups"] | ["groups", _], _) => Err(HttpError::wrong_method("GET, HEAD")),
+            (["topics"] | ["groups"], _) => Err(HttpError::wrong_method("GET, HEAD")),
             (["topics", _], _) => Err(HttpError::wrong_method("GET, HEAD, PUT, DELETE")),
             (["topics", _, "records"], _) => Err(HttpError::wrong_method(RECORD_METHODS)),
             (["topics", _, "delayed"], _) => Err(HttpError::wrong_method("GET, HEAD, PATCH, DELETE")),

@@ -2,8 +2,9 @@
 
 use crate::input::Input;
 use bytes::Bytes;
-use thalweg_core::{ErrorCode, Timestamp};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::message_id::IdFingerprint;
+use thalweg_types::{ErrorCode, Timestamp};
 
 /// A record, with what else its line says.
 #[derive(Default)]
@@ -17,6 +18,8 @@ pub(crate) struct Line {
     pub(crate) needs_partition: bool,
     /// What the key and the value were decoded from. Few lines have that.
     pub(crate) origins: [Option<Box<v1::DataOrigin>>; 2],
+    /// Set if the record has its id from the request.
+    pub(crate) fingerprint: Option<IdFingerprint>,
 }
 
 impl Line {

@@ -18,6 +18,7 @@ pub(crate) fn of<'a>(method: &str, path: &'a str) -> Option<&'a str> {
         ("DELETE", ["topics", _, "delayed"]) => "CancelDelayedRecords",
         ("GET", ["groups" | "queues"]) => "ListGroups",
         ("GET", ["groups", _]) => "DescribeGroups",
+        ("PATCH", ["groups", _]) => "ConfigureGroup",
         ("GET", ["queues", _]) => "DescribeQueue",
         ("PATCH", ["queues", _]) => "ConfigureQueue",
         ("POST", ["queues", _, "receive"]) => "Receive",

@@ -11,11 +11,11 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response, StatusCode};
 use serde_json::{Map, Value, json};
 use std::fmt::Write;
-use thalweg_core::queue::settings::PAUSED;
-use thalweg_core::units::{parse_duration, whole_millis};
-use thalweg_json::{decoded_line, fields_json};
+use thalweg_json::{decoded_line, fields_json, filter_starts_json, priorities_json, tenants_json};
 use thalweg_proto::v1;
 use thalweg_proto::v1::queue_service_client::QueueServiceClient;
+use thalweg_types::queue::settings::{FILTER, PAUSED};
+use thalweg_types::units::{parse_duration, whole_millis};
 use tonic::body::Body;
 
 /// How long a request waits for a record if it does not say, in milliseconds. Proxies usually allow 30 s or more.
@@ -129,7 +129,7 @@ pub(crate) fn settlements(
         ));
     }
     let duration_ms = pause.or(lock);
-    let reason = String::from_iter(reason.chars().take(thalweg_core::queue::MAX_REASON_BYTES));
+    let reason = String::from_iter(reason.chars().take(thalweg_types::queue::MAX_REASON_BYTES));
     let mut receipts = Vec::from_iter(
         query.all("receipt").iter().map(|receipt| String::from_utf8_lossy(receipt).into_owned()),
     );
@@ -192,8 +192,11 @@ pub(crate) async fn describe(
     query: Query,
 ) -> Result<Response<Body>, HttpError> {
     query.finish()?;
-    let queue = description(upstream, id.to_owned()).await?;
+    let request =
+        v1::DescribeQueueRequest { group_id: id.to_owned(), settings_only: false, with_tenants: true };
+    let queue = queues(upstream).describe_queue(request).await?.into_inner();
     let mut described = summary(&queue);
+    described["tenants"] = tenants_json(&queue);
     described["settings"] = settings_json(queue.settings);
     Ok(json_response(StatusCode::OK, &described))
 }
@@ -224,16 +227,18 @@ pub(crate) async fn list(upstream: Upstream, query: Query) -> Result<Response<Bo
 }
 
 async fn description(upstream: Upstream, id: String) -> tonic::Result<v1::DescribeQueueResponse> {
-    let request = v1::DescribeQueueRequest { group_id: id, settings_only: false };
+    let request = v1::DescribeQueueRequest { group_id: id, ..Default::default() };
     Ok(queues(upstream).describe_queue(request).await?.into_inner())
 }
 
 fn summary(queue: &v1::DescribeQueueResponse) -> Value {
-    let sum = v1::QueuePartition::sum(&queue.partitions);
+    let sum = queue.sum();
     let mut summary = Value::from_iter(sum.figures());
     summary["queue"] = json!(queue.group_id);
     summary["topics"] = json!(queue.topics());
     summary["backlog"] = json!(queue.backlog);
+    summary["priorities"] = priorities_json(queue);
+    summary["lookahead_full"] = json!(sum.is_lookahead_full);
     summary["paused"] = json!(queue.is_paused);
     summary["worker_count"] = json!(queue.workers.len());
     summary["problem"] = json!(Some(sum.problem).filter(|text| !text.is_empty()));
@@ -253,6 +258,7 @@ pub(crate) async fn configure(
     let given: Map<String, Value> =
         serde_json::from_slice(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body))
             .map_err(|error| HttpError::invalid(format!("the body is not valid: {error}"), remedy))?;
+    let changes_filter = given.contains_key(FILTER);
     let mut request = v1::ConfigureQueueRequest { group_id: id.to_owned(), topics, ..Default::default() };
     for (name, value) in given {
         match value {
@@ -263,11 +269,16 @@ pub(crate) async fn configure(
     }
     if only_pauses_or_resumes(&request) {
         // With a mistyped id, the change would create a queue, and the intended one would run on.
-        let existing = v1::DescribeQueueRequest { group_id: id.to_owned(), settings_only: true };
+        let existing =
+            v1::DescribeQueueRequest { group_id: id.to_owned(), settings_only: true, ..Default::default() };
         queues(upstream.clone()).describe_queue(existing).await?;
     }
-    let settings = queues(upstream).configure_queue(request).await?.into_inner().settings;
-    Ok(json_response(StatusCode::OK, &json!({"queue": id, "settings": settings_json(settings)})))
+    let answer = queues(upstream).configure_queue(request).await?.into_inner();
+    let mut configured = json!({"queue": id, "settings": settings_json(answer.settings)});
+    if changes_filter {
+        configured["filter_starts"] = filter_starts_json(&answer.filter_starts);
+    }
+    Ok(json_response(StatusCode::OK, &configured))
 }
 
 fn only_pauses_or_resumes(request: &v1::ConfigureQueueRequest) -> bool {

@@ -12,6 +12,8 @@ use thalweg_proto::v1::Header;
 
 /// The headers of a trace context (W3C).
 pub(crate) const TRACE_HEADERS: [&str; 2] = ["traceparent", "tracestate"];
+/// The header with OpenTelemetry's baggage (W3C).
+const BAGGAGE: &str = "baggage";
 /// Parts of the names of credentials and cookies.
 const SECRET_NAMES: [&str; 9] =
     ["authoriz", "cookie", "token", "secret", "passw", "credential", "apikey", "authkey", "jwt"];
@@ -81,13 +83,14 @@ pub(crate) fn required(request: &HeaderMap, name: &Bytes) -> Result<Bytes, HttpE
     Err(HttpError::invalid(format!("the header {lowercase} {problem}"), "correct id_header"))
 }
 
-/// The request's trace context, for records that have none. Empty if it is not valid.
+/// The request's trace context and its baggage, for records that have none. Empty if the trace context is not valid.
 pub(crate) fn trace_context(request: &HeaderMap) -> Vec<Header> {
     let is_valid = |parent: &HeaderValue| {
         let fields = parent.as_bytes().split(|byte| *byte == b'-').take(4);
         fields.clone().map(<[u8]>::len).eq([2, 32, 16, 2]) && fields.flatten().all(u8::is_ascii_hexdigit)
     };
-    let names = TRACE_HEADERS.into_iter().filter(|_| request.get(TRACE_HEADERS[0]).is_some_and(is_valid));
+    let names = TRACE_HEADERS.into_iter().chain([BAGGAGE]);
+    let names = names.filter(|_| request.get(TRACE_HEADERS[0]).is_some_and(is_valid));
     names.filter_map(|name| Some(copy(name, request.get(name)?))).collect()
 }
 

@@ -16,7 +16,7 @@ fn schemas(upstream: &Upstream) -> SchemaServiceClient<Upstream> {
 /// How a read decodes its records.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Decoding {
-    iso_times: bool,
+    pub(crate) iso_times: bool,
 }
 
 impl Decoding {

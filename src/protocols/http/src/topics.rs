@@ -9,10 +9,10 @@ use http::{Response, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use thalweg_core::ErrorCode;
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
 use tonic::body::Body;
 
 /// Serves `GET /topics`.

@@ -4,22 +4,21 @@ use crate::body::{Bodies, SMALL_BYTES, in_background};
 use crate::error::HttpError;
 use crate::input::Input;
 use crate::line::Line;
-use crate::message_ids::{self, RequestId};
+use crate::message_ids::RequestId;
 use crate::query::Query;
 use crate::record_headers::{self, TRACE_HEADERS};
 use crate::schemas::Encoding;
+use crate::sender::{Calls, Sender};
 use crate::upstream::Upstream;
 use crate::written::{Written, with_line};
 use crate::{cloud_events, delays, topics};
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
 use http::request::Parts;
 use http::{HeaderMap, Response, StatusCode};
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_core::partitioner::partition_for_key;
 use thalweg_proto::v1;
-use thalweg_proto::v1::produce_request::Payload;
+use thalweg_types::message_id::{FINGERPRINT_HEADER, ID_HEADER, IdPositions};
+use thalweg_types::partitioner::partition_for_key;
 use tonic::body::Body;
 
 /// The most records of one request.
@@ -28,8 +27,6 @@ const MAX_RECORDS: usize = 100_000;
 const MAX_HEADERS: usize = 500_000;
 /// The most bytes that the key and the headers of the request add to all records together.
 const MAX_ADDED_BYTES: usize = 16 << 20;
-/// How many partitions that the lines name are written at the same time.
-const CALLS_AT_ONCE: usize = 16;
 
 /// The parameters of a write.
 #[derive(Debug, Clone)]
@@ -44,10 +41,10 @@ pub(crate) struct Options {
     partition: Option<i32>,
     keeps_partitions: bool,
     encoding: Encoding,
-    delay: Option<v1::Delay>,
+    pub(crate) delay: Option<v1::Delay>,
     pub(crate) expected_offset: Option<i64>,
-    write_id: String,
-    id: Option<RequestId>,
+    pub(crate) write_id: String,
+    pub(crate) id: Option<RequestId>,
     /// The warnings about headers of the request.
     header_warnings: Vec<String>,
 }
@@ -113,6 +110,10 @@ impl Options {
                 "the body has no line",
                 "with curl, send a file with --data-binary @FILE",
             )),
+            2.. if self.headers.iter().any(|header| header.key == ID_HEADER) => Err(HttpError::invalid(
+                "all records would have the same message id, so a partition would store only its first one",
+                "use the parameter message_id, which numbers them",
+            )),
             _ if count > most => Err(too_many(format!("{most} records"))),
             _ => Ok(count),
         }
@@ -139,7 +140,11 @@ impl Options {
             record.key = record.key.take().or_else(|| self.key.clone());
             record.headers.extend_from_slice(&self.headers);
             if record.headers.iter().all(|header| header.key != TRACE_HEADERS[0]) {
-                record.headers.extend_from_slice(&self.trace_context);
+                for added in &self.trace_context {
+                    if record.headers.iter().all(|header| header.key != added.key) {
+                        record.headers.push(added.clone());
+                    }
+                }
             }
             records.push(line);
             Ok(())
@@ -184,60 +189,58 @@ pub(crate) async fn write(
     delays::check_topic(upstream.clone(), topic, &options.headers).await?;
     let _room = bodies.room_for_records(upstream.clone(), count).await?;
     let mut records = parsed(options, &body.bytes, Options::lines).await?;
+    // The ids come before the encoding, because a repeat can be encoded with a newer schema.
+    if let Some(id) = &options.id {
+        id.apply(&mut records);
+    }
     if let Err(error) = options.encoding.apply(upstream.clone(), topic, &mut records).await {
         return Err(with_line(error, options, &records, &[]));
     }
-    if let Some(id) = &options.id {
-        // The broker finds the partition of a single record by its id.
-        let must_choose = options.partition.is_none() && options.expected_offset.is_none() && count > 1;
-        let partitions = if must_choose { partition_count(upstream.clone(), topic).await? } else { 0 };
-        id.apply(&mut records, partitions);
-    }
     let mut written = Written::new(records.len());
-    let calls = by_partition(upstream.clone(), topic, options, records).await?.into_iter();
-    let calls = Vec::from_iter(
-        calls.map(|(partition, records)| produce(upstream.clone(), topic, options, partition, records)),
-    );
-    let mut answers = stream::iter(calls).buffered(CALLS_AT_ONCE);
-    let mut is_key_ignored = false;
-    while let Some((indexes, answer)) = answers.next().await {
-        is_key_ignored |= answer.as_ref().is_ok_and(|(_, without_key)| *without_key);
-        written.add(indexes, answer.map(|(response, _)| response));
-    }
+    let calls = by_partition(upstream.clone(), topic, options, records).await?;
+    let sender = Sender { upstream, topic, options };
+    sender.send_all(calls, &mut written).await;
     if !written.is_complete() {
         // Parsing the body again after a failure is cheaper than keeping a copy of all records.
         let lines = parsed(options, &body.bytes, Options::lines).await.unwrap_or_default();
         written.name_lines(options, &lines);
     }
-    let mut warnings = options.header_warnings.clone();
-    warnings.extend(is_key_ignored.then(|| message_ids::KEY_IGNORED.to_owned()));
-    Ok(written.into_response(&warnings))
+    Ok(written.into_response(options, &options.header_warnings))
 }
 
 /// Sorts the records, each with its index, by the partition that they must go to. `None`: the broker chooses.
 ///
 /// As with `thalweg produce`, a key selects its partition. A record without a key stays in the partition that its line
-/// names, if the topic has it.
+/// names, if the topic has it. A record with a fingerprint gets its header, with its position in that partition.
 async fn by_partition(
     upstream: Upstream,
     topic: &str,
     options: &Options,
     records: Vec<Line>,
-) -> Result<BTreeMap<Option<i32>, Vec<(usize, v1::Record)>>, HttpError> {
+) -> Result<Calls, HttpError> {
     let is_conditional = options.expected_offset.is_some();
     let may_keep =
         |line: &Line| line.partition.is_some() && (options.keeps_partitions || line.record.key.is_none());
     // If some records have their partition here, those with keys need theirs too. Otherwise the records of one
     // partition would be in two calls, and lose their order.
-    let chooses_here = options.partition.is_none() && (is_conditional || records.iter().any(may_keep));
+    let has_kept_partitions = records.iter().any(may_keep);
+    // A single record is the first of any partition, and the broker finds that by its key or id.
+    let needs_positions = options.id.is_some() && records.len() > 1;
+    let chooses_here =
+        options.partition.is_none() && (is_conditional || has_kept_partitions || needs_positions);
     let count = if chooses_here { partition_count(upstream, topic).await? } else { 0 };
-    let mut sorted: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for (index, Line { record, partition: named, needs_partition, number, .. }) in
+    let mut sorted = Calls::new();
+    let mut positions = IdPositions::default();
+    for (index, Line { mut record, partition: named, needs_partition, number, fingerprint, .. }) in
         records.into_iter().enumerate()
     {
         let keeps =
             |named: &i32| options.keeps_partitions || (record.key.is_none() && (*named as usize) < count);
-        let chosen = match (&record.key, count as u32) {
+        let request_id = match (&options.id, fingerprint) {
+            (Some(id), Some(_)) if !is_conditional => Some(id.as_bytes()),
+            _ => None,
+        };
+        let chosen = match (record.key.as_deref().or(request_id), count as u32) {
             (_, 1) => Some(0),
             (Some(key), count @ 2..) => Some(partition_for_key(key, count).get()),
             _ => None,
@@ -250,7 +253,11 @@ async fn by_partition(
             let remedy = "use keep_partitions to write to that partition, or remove the field";
             return Err(HttpError::invalid("its field partition would be ignored", remedy).in_line(number));
         }
-        sorted.entry(partition).or_default().push((index, record));
+        if let Some(fingerprint) = fingerprint {
+            let text = positions.next_fingerprint(fingerprint, partition);
+            record.headers.push(v1::Header::new(FINGERPRINT_HEADER.as_bytes(), Some(text.into())));
+        }
+        sorted.entry(partition).or_default().insert(index, record);
     }
     if is_conditional && (sorted.len() != 1 || sorted.contains_key(&None)) {
         let message = "a conditional write needs at least one record, and all must go to one partition";
@@ -261,29 +268,6 @@ async fn by_partition(
 
 pub(crate) async fn partition_count(upstream: Upstream, topic: &str) -> Result<usize, HttpError> {
     Ok(topics::description(upstream, topic).await?.partitions.len())
-}
-
-/// Writes the records of one call. Returns their indexes, and the result of [`message_ids::produce`].
-async fn produce(
-    upstream: Upstream,
-    topic: &str,
-    options: &Options,
-    partition: Option<i32>,
-    records: Vec<(usize, v1::Record)>,
-) -> (Vec<usize>, Result<(v1::ProduceResponse, bool), HttpError>) {
-    let (indexes, records) = records.into_iter().unzip();
-    let payload = Some(Payload::Records(v1::RecordSet { records }));
-    let request = v1::ProduceRequest {
-        topic: topic.to_owned(),
-        partition,
-        payload,
-        delay: options.delay.clone(),
-        expected_offset: options.expected_offset,
-        write_id: options.write_id.clone(),
-        ..Default::default()
-    };
-    let answer = message_ids::produce(upstream, request, options.id.as_ref()).await;
-    (indexes, answer.map_err(HttpError::from))
 }
 
 #[cfg(test)]
@@ -325,6 +309,8 @@ mod tests {
         for (query, body, named) in [
             ("input=json", &b"{\"value\":\"a\"}\n{\"id\":1}"[..], "line 2"),
             ("input=json", b"\xff\xfe{\0", "UTF-16"),
+            ("input=lines", b"\xff\xfea\0\n\0", "UTF-16"),
+            ("input=lines", b"a\0\n\0b\0\n\0", "UTF-16LE"),
             ("input=json", b"\n", "no line"),
             ("input=values", b"1\n{", "line 2"),
             ("input=values", b"\"\xe4\"", "UTF-8"),
@@ -335,6 +321,7 @@ mod tests {
             ("input=array", b"{}", "array"),
             ("copy_header=a,Cookie", b"", "credential"),
             ("input=lines", &[b'\n'; MAX_RECORDS + 1], "at most 100000"),
+            ("input=lines&header=thalweg-message-id:r", b"a\nb", "same message id"),
             ("kye=1", b"", "kye"),
             ("key=1&key=2", b"", "repeated"),
             ("partition=-1", b"", "partition"),

@@ -8,22 +8,32 @@ use crate::{json_response, with_warnings};
 use http::{Response, StatusCode};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use thalweg_core::ErrorCode;
 use thalweg_proto::v1;
+use thalweg_types::ErrorCode;
 use tonic::body::Body;
 
 /// The results of the calls of one write.
 pub(crate) struct Written {
     /// The position of each record. Null if it is not acknowledged.
     places: Vec<Value>,
-    failures: Vec<Failure>,
+    failures: Vec<FailedRecords>,
 }
 
 /// Records that were not acknowledged for the same reason.
-struct Failure {
+struct FailedRecords {
     /// Their indexes in the request.
     records: Vec<usize>,
+    /// Their partition, unless the whole call has failed.
+    partition: Option<i32>,
     error: HttpError,
+}
+
+/// Records that are sent in one call.
+pub(crate) struct Batch {
+    /// Their indexes in the request.
+    pub(crate) indexes: Vec<usize>,
+    /// The partition that the broker has chosen for them in an earlier call.
+    pub(crate) partition: Option<i32>,
 }
 
 impl Written {
@@ -33,11 +43,13 @@ impl Written {
     }
 
     /// Adds the result of a call. `indexes` has the index in the request of each of its records.
-    pub(crate) fn add(&mut self, indexes: Vec<usize>, answer: Result<v1::ProduceResponse, HttpError>) {
+    pub(crate) fn add(&mut self, indexes: Vec<usize>, result: Result<v1::ProduceResponse, HttpError>) {
         let renumbered = |error: HttpError| error.renumbered(|at| indexes.get(at).copied());
-        let response = match answer.map_err(renumbered) {
+        let response = match result.map_err(renumbered) {
             Ok(response) => response,
-            Err(error) => return self.failures.push(Failure { records: indexes, error }),
+            Err(error) => {
+                return self.failures.push(FailedRecords { records: indexes, partition: None, error });
+            }
         };
         let mut unacknowledged: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
         let mut ids = response.delay_ids.into_iter();
@@ -50,8 +62,43 @@ impl Written {
         for result in &response.results {
             let Some(error) = &result.error else { continue };
             let records = unacknowledged.remove(&result.partition).unwrap_or_default();
-            self.failures.push(Failure { records, error: renumbered(error.into()) });
+            self.failures.push(FailedRecords {
+                records,
+                partition: Some(result.partition),
+                error: renumbered(error.into()),
+            });
         }
+    }
+
+    /// Forgets the failures of several records that were too large together, and of which none is stored. Returns
+    /// the records of each.
+    pub(crate) fn take_oversized_batches(&mut self) -> Vec<Batch> {
+        let is_oversized = |FailedRecords { records, error, .. }: &mut FailedRecords| {
+            records.len() > 1 && error.error.code == ErrorCode::MessageTooLarge && !error.maybe_written()
+        };
+        self.failures
+            .extract_if(.., is_oversized)
+            .map(|failure| Batch { indexes: failure.records, partition: failure.partition })
+            .collect()
+    }
+
+    /// The number of failures so far.
+    pub(crate) fn failure_count(&self) -> usize {
+        self.failures.len()
+    }
+
+    /// The indexes of the records that have failed, without those of the first `count` failures.
+    pub(crate) fn failed_records_after(&self, count: usize) -> impl Iterator<Item = usize> {
+        self.failures[count..].iter().flat_map(|failure| failure.records.iter().copied())
+    }
+
+    /// A retriable error among the failures after the first `count`.
+    pub(crate) fn retriable_error_after(&self, count: usize) -> Option<HttpError> {
+        self.failures[count..]
+            .iter()
+            .map(|failure| &failure.error)
+            .find(|error| error.is_retriable())
+            .cloned()
     }
 
     /// Whether no call has failed.
@@ -61,34 +108,43 @@ impl Written {
 
     /// Adds to each error the line that has caused it.
     pub(crate) fn name_lines(&mut self, options: &Options, lines: &[Line]) {
-        for Failure { records, error } in &mut self.failures {
+        for FailedRecords { records, error, .. } in &mut self.failures {
             *error = with_line(error.clone(), options, lines, records);
         }
     }
 
     /// The response. Its status is 200 only if all records are acknowledged.
-    pub(crate) fn into_response(self, warnings: &[String]) -> Response<Body> {
+    pub(crate) fn into_response(self, options: &Options, warnings: &[String]) -> Response<Body> {
         let written = self.places.iter().filter(|place| !place.is_null()).count();
-        let mut answer = with_warnings(json!({"written": written, "records": self.places}), warnings);
+        let mut body = with_warnings(json!({"written": written, "records": self.places}), warnings);
         let mut errors = self.failures.iter().map(|failure| &failure.error);
         let Some(mut error) = HttpError::most_retriable(errors.clone()).cloned() else {
-            return json_response(StatusCode::OK, &answer);
+            return json_response(StatusCode::OK, &body);
         };
-        if written > 0 {
+        if errors.clone().any(HttpError::contradicts_earlier_write) {
             error = error.with_other_remedy(
-                "send only the records in \"failed\" again. Without an Idempotency-Key, a repeat of the whole request \
-                 stores the others twice",
+                "an earlier request with this key may have stored records in \"failed\". Keep the key and the number \
+                 of records, and move the corrected ones to the end. Use a new key only for records that no response \
+                 has acknowledged",
             );
+        } else if written > 0 {
+            error = error.with_other_remedy(if options.id.is_some() {
+                "send only the records in \"failed\" again with a new key, or repeat the first request with this key. \
+                 Both store them after the others"
+            } else {
+                "send only the records in \"failed\" again, which stores them after the others. Without an \
+                 Idempotency-Key, a repeat of the whole request stores the others twice"
+            });
         }
-        answer["error"] = error.to_json();
+        body["error"] = error.to_json();
         // Many records of one partition become several batches, and the first ones may be written before an error.
-        answer["maybe_written"] = errors.any(HttpError::maybe_written).into();
-        answer["failed"] = self.failures.iter().map(Failure::to_json).collect();
-        error.respond_with(&answer)
+        body["maybe_written"] = errors.any(HttpError::maybe_written).into();
+        body["failed"] = self.failures.iter().map(FailedRecords::to_json).collect();
+        error.respond_with(&body)
     }
 }
 
-impl Failure {
+impl FailedRecords {
     fn to_json(&self) -> Value {
         let mut json = self.error.to_json();
         json["maybe_written"] = json!(self.error.maybe_written());

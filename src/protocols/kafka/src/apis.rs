@@ -263,10 +263,9 @@ const TRANSACTIONS: &str = "transaction.version";
 /// Kafka's features with their levels. Tools take the level 25 of the metadata for Kafka 4.0.
 const FEATURES: [(&str, i16); 3] = [("group.version", 1), ("metadata.version", 25), (TRANSACTIONS, 2)];
 
-/// Answers ApiVersions. `has_transactions`: the cluster's feature level allows them.
+/// Answers ApiVersions.
 pub(crate) fn api_versions(
     settings: &Settings,
-    has_transactions: bool,
     header: &Header,
     body: Decoder,
 ) -> Result<Response, ProtocolError> {
@@ -293,12 +292,11 @@ pub(crate) fn api_versions(
     }
     let mut response = message!(wire::ApiVersionsResponse { api_keys: APIS.iter().map(announce).collect() });
     if header.version >= 3 {
-        let features = || FEATURES.into_iter().filter(|(name, _)| has_transactions || *name != TRANSACTIONS);
         response.finalized_features_epoch = 1;
-        response.supported_features = Vec::from_iter(features().map(|(name, level)| {
+        response.supported_features = Vec::from_iter(FEATURES.map(|(name, level)| {
             message!(SupportedFeatureKey { name: name.into(), min_version: 1, max_version: level })
         }));
-        response.finalized_features = Vec::from_iter(features().map(|(name, level)| {
+        response.finalized_features = Vec::from_iter(FEATURES.map(|(name, level)| {
             message!(FinalizedFeatureKey {
                 name: name.into(),
                 min_version_level: level,

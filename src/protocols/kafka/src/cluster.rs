@@ -19,11 +19,10 @@ use kafka_wire::{
 };
 use kafka_wire_core::{StrBytes, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::metadata::Endpoint;
-use thalweg_core::metadata::internal_topics::INTERNAL_TOPICS;
-use thalweg_core::{ErrorCode, TopicId, TopicName, crc32c};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::internal_topics::INTERNAL_TOPICS;
+use thalweg_types::{Endpoint, ErrorCode, TopicId, TopicName, crc32c};
 
 /// The most topics that one Metadata request creates. The client asks again for the others.
 const MAX_AUTO_CREATED: usize = 100;
@@ -424,9 +423,6 @@ pub(crate) async fn find_coordinator(
         };
         let refusal = match request.key_type {
             GROUP => check(Resource::group(&key), codes::of_group),
-            TRANSACTION if !call.operations.has_transactions() => {
-                (codes::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, text(codes::NO_TRANSACTIONS))
-            }
             TRANSACTION => {
                 check(Resource::transactional_id(&key), |error| codes::of_transaction(error, false))
             }

@@ -2,8 +2,8 @@
 //! So each kind of API has its own conversion.
 
 use kafka_wire_core::StrBytes;
-use thalweg_core::{ErrorCode as E, Retriable};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::{ErrorCode as E, Retriable};
 
 pub const UNKNOWN_SERVER_ERROR: i16 = -1;
 pub const NONE: i16 = 0;
@@ -98,10 +98,6 @@ pub const INVALID_REGULAR_EXPRESSION: i16 = 128;
 pub const REBOOTSTRAP_REQUIRED: i16 = 129;
 pub const SHARE_SESSION_LIMIT_REACHED: i16 = 133;
 
-/// Why a producer with a transactional id is refused. Only the code 53 stops all clients at once.
-pub const NO_TRANSACTIONS: &str =
-    "transactions need a newer feature level of the cluster: thalweg cluster features upgrade";
-
 /// The longest message of an error, in bytes.
 const MAX_MESSAGE_BYTES: usize = 2_000;
 
@@ -181,7 +177,6 @@ pub fn of_group(error: &ApiError) -> i16 {
         (E::FencedInstance, _) => FENCED_INSTANCE_ID,
         (E::UnknownGroup | E::WrongGroupKind, _) => GROUP_ID_NOT_FOUND,
         (E::InvalidConfig, _) => INVALID_CONFIG,
-        (E::IncompatibleFeatureLevel, _) => UNSUPPORTED_VERSION,
         (E::GroupNotEmpty, "topic") => GROUP_SUBSCRIBED_TO_TOPIC,
         (E::GroupNotEmpty, _) => NON_EMPTY_GROUP,
         (E::PermissionDenied, _) => GROUP_AUTHORIZATION_FAILED,
@@ -205,7 +200,7 @@ pub fn of_transaction(error: &ApiError, knows_fenced: bool) -> i16 {
         (E::ProducerFenced | E::TransactionTimedOut | E::TransactionAborted, _) => INVALID_PRODUCER_EPOCH,
         (E::InvalidTransactionState, _) => INVALID_TXN_STATE,
         (E::UnknownTransactionalId, _) | (E::InvalidRequest, "producer_id") => INVALID_PRODUCER_ID_MAPPING,
-        (E::PermissionDenied | E::IncompatibleFeatureLevel, _) => TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+        (E::PermissionDenied, _) => TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
         (E::InvalidRequest, "transaction_timeout_ms") => INVALID_TRANSACTION_TIMEOUT,
         (E::InvalidRequest, _) => INVALID_REQUEST,
         (E::ShuttingDown, _) => COORDINATOR_NOT_AVAILABLE,
@@ -218,7 +213,6 @@ pub fn of_transaction(error: &ApiError, knows_fenced: bool) -> i16 {
 pub fn of_cluster(error: &ApiError) -> i16 {
     match error.code {
         E::PermissionDenied => CLUSTER_AUTHORIZATION_FAILED,
-        E::IncompatibleFeatureLevel => INVALID_REQUEST,
         E::UnknownBroker => BROKER_ID_NOT_REGISTERED,
         _ => of_topic(error),
     }

@@ -9,10 +9,10 @@ use bytes::{BufMut, Bytes};
 use kafka_wire::FetchRequest;
 use kafka_wire_core::{Encoder, StrBytes, Uuid};
 use std::time::Duration;
-use thalweg_core::access::Operation;
-use thalweg_core::stored_read::{PartitionName, StoredFetch, StoredPartition, TopicKey, WantedPartition};
-use thalweg_core::{BrokerId, ErrorCode, Offset, ProducerId, TopicId};
 use thalweg_proto::{ApiError, Detail};
+use thalweg_types::access::Operation;
+use thalweg_types::stored_read::{PartitionName, StoredFetch, StoredPartition, TopicKey, WantedPartition};
+use thalweg_types::{BrokerId, ErrorCode, Offset, ProducerId, TopicId};
 
 /// The value of `isolation_level` for `read_committed`.
 pub(crate) const READ_COMMITTED: i8 = 1;
@@ -65,6 +65,7 @@ pub(crate) async fn fetch(call: &Call, request: FetchRequest) -> Result<Response
         forgotten,
         rack: has_rack.then(|| request.rack_id.to_string()),
         committed_only: request.isolation_level == READ_COMMITTED,
+        with_redriven_jobs: call.header.client_id.as_str() == crate::source::CLIENT_ID,
         min_bytes: bytes(request.min_bytes),
         max_bytes: bytes(request.max_bytes),
         max_wait: millis(request.max_wait_ms),
@@ -225,7 +226,7 @@ mod tests {
     use super::*;
     use kafka_wire::FetchResponse;
     use kafka_wire::fetch_response::{AbortedTransaction, FetchableTopicResponse, PartitionData};
-    use thalweg_core::stored_read::Ends;
+    use thalweg_types::stored_read::Ends;
 
     #[test]
     fn the_response_is_what_the_library_encodes_in_every_version() {

@@ -4,7 +4,7 @@
 
 use crate::codes;
 use parking_lot::Mutex;
-use thalweg_core::stored_read::SessionStep;
+use thalweg_types::stored_read::SessionStep;
 
 /// The epoch with which a request asks for a new session.
 const FIRST_EPOCH: i32 = 0;

@@ -2,9 +2,9 @@
 //! message ids leave such gaps. No form suits all clients, so the version of Fetch chooses one.
 
 use bytes::Bytes;
-use thalweg_core::batch::{BatchHeader, HEADER_LEN, compressed_empty_batch};
-use thalweg_core::transaction::EndMarker;
-use thalweg_core::{ProducerEpoch, ProducerId, Timestamp};
+use thalweg_types::batch::{BatchHeader, HEADER_LEN, compressed_empty_batch};
+use thalweg_types::transaction::EndMarker;
+use thalweg_types::{ProducerEpoch, ProducerId, Timestamp};
 
 /// The version with which kafka-go reads. It goes back to the start of the log after an answer that ends in an
 /// empty batch without a body. librdkafka never uses this version, and crashes on an empty batch that has a body.
@@ -39,8 +39,8 @@ fn marker_at_end(gap: BatchHeader) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::batch::{BatchIter, empty_batch};
-    use thalweg_core::{LeaderEpoch, Offset};
+    use thalweg_types::batch::{BatchIter, empty_batch};
+    use thalweg_types::{LeaderEpoch, Offset};
 
     #[test]
     fn each_form_is_valid_and_ends_with_the_gap() {

@@ -1,4 +1,4 @@
-//! Kafka's protocol as a front end of the broker (ADR 41).
+//! Kafka's protocol as a front end of the broker (design/protocols.md).
 //!
 //! ```text
 //!   first bytes ─► Session::head ─► whole frame ─┬─► Session::greet ─► Authenticator ─► Response

@@ -5,7 +5,7 @@ use crate::codes;
 use crate::operations::Operations;
 use crate::session::Call;
 use kafka_wire_core::{StrBytes, Uuid};
-use thalweg_core::TopicId;
+use thalweg_types::TopicId;
 
 /// The name of the topic with this id, also if it is set aside. It is empty if no topic has the id. Answers by id have
 /// no names, so the caller does not learn it.

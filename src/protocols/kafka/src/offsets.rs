@@ -14,9 +14,9 @@ use kafka_wire::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
 };
 use std::collections::HashMap;
-use thalweg_core::access::Operation;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, TopicName};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::Operation;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, TopicName};
 
 /// Which of a request's partitions an operation may get. It would refuse the whole request for one that cannot exist,
 /// or for which the caller lacks the right.

@@ -5,16 +5,14 @@ use futures_util::future::BoxFuture;
 use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::access::{Operation, Principal, Resource, SaltedPassword, ScramMechanism};
-use thalweg_core::metadata::Endpoint;
-use thalweg_core::metadata::features::SECURE_KAFKA_LEVEL;
-use thalweg_core::queue::Holder;
-use thalweg_core::stored_read::{StoredAnswer, StoredFetch};
-use thalweg_core::topic_changes::SetAsideTopics;
-use thalweg_core::transaction::{BatchToWrite, TransactionalWrite};
-use thalweg_core::{LeaderEpoch, Offset, Timestamp, TopicId, TopicName, TopicPartition};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::{Operation, Principal, Resource, SaltedPassword, ScramMechanism};
+use thalweg_types::queue::Holder;
+use thalweg_types::stored_read::{StoredAnswer, StoredFetch};
+use thalweg_types::topic_changes::SetAsideTopics;
+use thalweg_types::transaction::{BatchToWrite, TransactionalWrite};
+use thalweg_types::{Endpoint, LeaderEpoch, Offset, Timestamp, TopicId, TopicName, TopicPartition};
 
 /// The result of an operation that takes time.
 pub type Outcome<'a, T> = BoxFuture<'a, Result<T, ApiError>>;
@@ -194,14 +192,6 @@ pub trait Operations: Send + Sync {
     /// A value that tells a queue, when it is dropped, that the connection of this holder is gone.
     fn share_session(&self, group: &str, holder: Holder) -> Box<dyn Any + Send>;
 
-    /// The cluster's feature level.
-    fn feature_level(&self) -> u16;
-
-    /// Whether the cluster's feature level allows transactions over this protocol.
-    fn has_transactions(&self) -> bool {
-        self.feature_level() >= SECURE_KAFKA_LEVEL
-    }
-
     /// Adds partitions to the transaction of a transactional id, producer id and epoch: all or none. Returns for each
     /// why it cannot be added.
     fn add_to_transaction<'a>(
@@ -239,7 +229,7 @@ pub trait Operations: Send + Sync {
     fn checks_access(&self) -> bool;
 
     /// The caller, if access is checked.
-    fn reader(&self) -> Option<thalweg_core::access::Reader>;
+    fn reader(&self) -> Option<thalweg_types::access::Reader>;
 
     /// Checks a right of the caller. The audit log notes a refusal.
     fn check(&self, operation: Operation, resource: Resource<'_>) -> Result<(), ApiError>;

@@ -16,11 +16,11 @@ use kafka_wire_core::{Decoder, StrBytes, Uuid};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::batch::{BatchError, BatchHeader, check_crc};
-use thalweg_core::transaction::{BatchToWrite, TransactionalWrite};
-use thalweg_core::{ErrorCode, ProducerId, Sequence, crc32c};
 use thalweg_proto::ApiError;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::batch::{BatchError, BatchHeader, check_crc};
+use thalweg_types::transaction::{BatchToWrite, TransactionalWrite};
+use thalweg_types::{ErrorCode, ProducerId, Sequence, crc32c};
 
 /// Where a batch has the number of its format.
 const FORMAT_AT: usize = 16;
@@ -188,12 +188,6 @@ fn refuse_all(request: &ProduceRequest, operations: &dyn Operations) -> Option<R
     };
     if request.acks != -1 {
         return Some(refusal(codes::INVALID_REQUIRED_ACKS, Some("a transaction needs acks=all".into())));
-    }
-    if !operations.has_transactions() {
-        return Some(refusal(
-            codes::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-            Some(codes::NO_TRANSACTIONS.into()),
-        ));
     }
     let denied = operations.check(Operation::Write, Resource::transactional_id(id)).err();
     let denied = denied.filter(|error| error.code == ErrorCode::PermissionDenied)?;
@@ -372,9 +366,9 @@ async fn acknowledged(appended: Result<Appended, Refusal>) -> Result<PartitionPr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::batch::{BatchBuilder, ProducerStamp};
-    use thalweg_core::compression::Compression;
-    use thalweg_core::{ProducerEpoch, Timestamp};
+    use thalweg_types::batch::{BatchBuilder, ProducerStamp};
+    use thalweg_types::compression::Compression;
+    use thalweg_types::{ProducerEpoch, Timestamp};
 
     #[test]
     fn a_batch_cannot_pass_a_refused_one_unless_it_is_sent_again() {

@@ -10,8 +10,8 @@ use kafka_wire::{
     RemoveRaftVoterRequest, RemoveRaftVoterResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
 use kafka_wire_core::StrBytes;
-use thalweg_core::metadata::Endpoint;
 use thalweg_proto::v1;
+use thalweg_types::Endpoint;
 
 /// Kafka's name of the log of its controllers.
 pub(crate) const METADATA_TOPIC: &str = "__cluster_metadata";

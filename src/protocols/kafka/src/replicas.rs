@@ -25,10 +25,10 @@ use kafka_wire::{
     ElectLeadersResponse, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use thalweg_core::ErrorCode as E;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::metadata::limits::MAX_ELECTIONS;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode as E;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::limits::MAX_ELECTIONS;
 
 /// Partitions by their topics and numbers.
 type Partitions = BTreeMap<(String, i32), v1::Partition>;
@@ -84,7 +84,7 @@ pub(crate) async fn reassign(
         })
     });
     let wanted =
-        v1::ReassignPartitionsRequest { reassignments: reassignments.collect(), validate_only: false };
+        v1::ReassignPartitionsRequest { reassignments: reassignments.collect(), ..Default::default() };
     let answer = call.operations.reassign_partitions(wanted).await;
     let results = ByPartition::new(answer.map(|answer| answer.results), |one| {
         (one.topic, one.partition, one.error, ())

@@ -10,9 +10,9 @@ use crate::sasl::{Authenticator, Sasl};
 use crate::share::{OfConnection, ShareSessions};
 use bytes::Bytes;
 use std::sync::Arc;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::{BrokerId, ClusterId};
 use thalweg_proto::ApiError;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::{BrokerId, ClusterId};
 
 /// What is the same for all connections of a port.
 #[derive(Debug)]
@@ -135,13 +135,11 @@ impl Session {
         }))
     }
 
-    /// Answers the request of the kind [`Kind::Greeting`] in a whole frame. `has_transactions`: the cluster's feature
-    /// level allows them. After an error the connection must be closed.
+    /// Answers the request of the kind [`Kind::Greeting`] in a whole frame. After an error the connection must be closed.
     pub async fn greet(
         &mut self,
         frame: Bytes,
         authenticator: &mut impl Authenticator,
-        has_transactions: bool,
     ) -> Result<Greeted, ProtocolError> {
         if self.sasl.has_bare_tokens() {
             return self.sasl.bare_token(&frame[LEN_BYTES..], authenticator).await;
@@ -149,7 +147,7 @@ impl Session {
         let (header, body) = Header::decode(frame)?;
         match header.api.key {
             API_VERSIONS => {
-                let response = apis::api_versions(&self.settings, has_transactions, &header, body)?;
+                let response = apis::api_versions(&self.settings, &header, body)?;
                 Ok(Greeted { response, refusal: None })
             }
             SASL_HANDSHAKE => self.sasl.handshake(&header, &apis::decode(&header, body)?, authenticator),

@@ -1,7 +1,7 @@
 //! The interface between the log and the file system.
 //!
 //! The log never uses `std::fs` directly. It uses a [`Storage`]. There are two implementations, and one
-//! conformance suite tests both: `OsStorage` uses real disks, and `SimStorage` is in memory. `SimStorage`
+//! conformance suite tests both: `OsStorage` uses real disks, and `SimStorage` of `tests/doubles` is in memory. `SimStorage`
 //! knows which data is synced, so that a test can simulate a power failure at any call.
 //!
 //! ```text
@@ -15,23 +15,17 @@
 //! - writes reach the disk in order;
 //! - a failed `sync_data` can be repeated. The kernel may have dropped the dirty pages.
 
-mod batched;
 #[cfg(target_os = "linux")]
 mod linux;
 mod os;
-mod sim;
-#[cfg(test)]
-mod suite;
 
-pub(crate) use batched::BatchedStorage;
 pub use os::OsStorage;
-pub use sim::{DiskCopy, FaultError, OpKind, PowerCut, SimStorage, is_power_cut};
 
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
-use thalweg_core::Timestamp;
+use thalweg_types::Timestamp;
 
 /// How to open a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -155,6 +149,11 @@ pub trait Storage: Debug + Send + Sync + 'static {
     fn capacity_bytes(&self, dir: &Path) -> io::Result<u64> {
         let _ = dir;
         Err(io::ErrorKind::Unsupported.into())
+    }
+    /// A number that is equal for directories on the same file system. By default the storage has only one.
+    fn file_system(&self, dir: &Path) -> io::Result<u64> {
+        let _ = dir;
+        Ok(0)
     }
     /// Locks the lock file `path` exclusively. Fails with `ErrorKind::WouldBlock` if another process or this
     /// one holds the lock.

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use thalweg_core::Timestamp;
+use thalweg_types::Timestamp;
 
 /// The most buffers that the kernel accepts in one vectored write (`IOV_MAX`). More buffers fail with `EINVAL`.
 const MAX_IO_SLICES: usize = 1024;
@@ -189,6 +189,10 @@ impl Storage for OsStorage {
         // Space that is reserved for root does not count, because nobody else can use it.
         let reserved = stat.f_bfree.saturating_sub(stat.f_bavail);
         Ok(stat.f_blocks.saturating_sub(reserved).saturating_mul(stat.f_frsize))
+    }
+
+    fn file_system(&self, dir: &Path) -> io::Result<u64> {
+        Ok(fs::metadata(dir)?.dev())
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DirLock>> {

@@ -12,13 +12,13 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
-use thalweg_core::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
-use thalweg_core::compression::Compression;
-use thalweg_core::{
-    BrokerId, ClusterId, LeaderEpoch, Offset, PartitionId, Timestamp, TopicName, TopicPartition,
-};
 use thalweg_log::storage::OsStorage;
 use thalweg_log::{CleanStats, CleanStep, FlushListener, Log, LogConfig, LogManager, LogManagerConfig, Pace};
+use thalweg_types::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
+use thalweg_types::compression::Compression;
+use thalweg_types::{
+    BrokerId, ClusterId, LeaderEpoch, Offset, PartitionId, Timestamp, TopicName, TopicPartition,
+};
 
 const MIB: u64 = 1 << 20;
 /// The size of the log that is compacted.

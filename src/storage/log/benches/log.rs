@@ -13,13 +13,13 @@ use std::io::IoSlice;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
-use thalweg_core::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
-use thalweg_core::compression::Compression;
-use thalweg_core::{
-    BrokerId, ClusterId, LeaderEpoch, Offset, PartitionId, Timestamp, TopicName, TopicPartition,
-};
 use thalweg_log::storage::{LogFile, OpenMode, OsStorage, Storage};
 use thalweg_log::{FlushListener, Log, LogConfig, LogManager, LogManagerConfig, ReadBound};
+use thalweg_types::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
+use thalweg_types::compression::Compression;
+use thalweg_types::{
+    BrokerId, ClusterId, LeaderEpoch, Offset, PartitionId, Timestamp, TopicName, TopicPartition,
+};
 
 const KIB: usize = 1 << 10;
 const SIZES: [(&str, usize); 4] =

@@ -1,12 +1,12 @@
 //! [`BatchedStorage`]: writes many small files with two syncs of the file system instead of several for each file.
 
-use super::{DirEntry, DirLock, LogFile, Mapping, OpenMode, Storage};
 use crate::parallel::for_all;
+use crate::storage::{DirEntry, DirLock, LogFile, Mapping, OpenMode, Storage};
 use parking_lot::Mutex;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::Timestamp;
+use thalweg_types::Timestamp;
 
 /// A storage whose syncs do nothing and whose renames wait. [`BatchedStorage::finish`] makes everything
 /// stable:

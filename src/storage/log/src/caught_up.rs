@@ -1,5 +1,5 @@
 //! When a compacted log last had all committed records. A follower needs this time to tell whether it may have missed
-//! a deletion (ADR 34).
+//! a deletion (design/replication.md).
 //!
 //! Each data directory has one [checkpoint](crate::segment_checkpoint), with one entry for each compacted log: the
 //! offset, the time and the retention, in 8 bytes each, and a leader epoch or -1 in 4 bytes.
@@ -8,7 +8,7 @@
 use crate::log::Log;
 use crate::segment_checkpoint::SegmentEntry;
 use bytes::{Buf, BufMut};
-use thalweg_core::{LeaderEpoch, Offset, Timestamp};
+use thalweg_types::{LeaderEpoch, Offset, Timestamp};
 
 /// A moment at which a log was empty, or had all committed records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

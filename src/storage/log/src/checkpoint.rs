@@ -13,7 +13,7 @@ use crate::state_file::{self, StateFileError};
 use crate::storage::Storage;
 use std::fmt::Write;
 use std::path::Path;
-use thalweg_core::{Offset, PartitionId, TopicName, TopicPartition};
+use thalweg_types::{Offset, PartitionId, TopicName, TopicPartition};
 
 /// The offset below which all records of a partition are stable. One file in each data directory.
 pub const RECOVERY_POINT_CHECKPOINT: &str = "recovery-point-offset-checkpoint";
@@ -154,8 +154,8 @@ pub fn write<E: CheckpointEntry>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::SimStorage;
     use proptest::prelude::*;
+    use thalweg_sim_disk::SimStorage;
 
     fn entry(topic: &str, partition: i32, offset: i64) -> PartitionOffset {
         let partition = TopicPartition::new(TopicName::new(topic).unwrap(), PartitionId(partition));

@@ -26,7 +26,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, mpsc};
 use std::thread::JoinHandle;
 use std::time::Instant;
-use thalweg_core::Offset;
+use thalweg_types::Offset;
 
 /// The number of logs in one directory that are synced in parallel.
 const MAX_PARALLEL_SYNCS: usize = 32;

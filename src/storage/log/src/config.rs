@@ -1,7 +1,7 @@
 //! The configuration of a log, taken from the topic's configuration.
 
-use thalweg_core::batch::TimestampType;
-use thalweg_core::config::TopicConfig;
+use thalweg_types::batch::TimestampType;
+use thalweg_types::config::TopicConfig;
 
 /// The largest segment in bytes. Index entries store positions as `i32`.
 pub const MAX_SEGMENT_BYTES: u64 = i32::MAX as u64;
@@ -36,6 +36,9 @@ pub struct LogConfig {
     /// Whether queues may need expired records, as in every topic. The log then deletes no record by itself,
     /// unless the object store has it: see [`LogManager::delete_expired`](crate::LogManager::delete_expired).
     pub waits_for_queues: bool,
+    /// Whether queues and consumer groups may need what compaction removes. The log is then compacted only as far as
+    /// [`Log::permit_cleaning`](crate::Log::permit_cleaning) allows. Default false.
+    pub needs_cleaning_permit: bool,
     /// With `remote.storage.enable`: the limits of the records on this disk. They replace `retention_ms` and
     /// `retention_bytes`.
     pub local_retention: Option<RetentionLimits>,
@@ -102,6 +105,7 @@ impl Default for LogConfig {
             retention_ms: Some(7 * DAY_MS),
             retention_bytes: None,
             waits_for_queues: false,
+            needs_cleaning_permit: false,
             local_retention: None,
             cleanup_delete: true,
             cleanup_compact: false,

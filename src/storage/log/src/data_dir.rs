@@ -5,7 +5,7 @@ use crate::state_file::{self, StateFileError, TEMP_SUFFIX};
 use crate::storage::{DirLock, Storage};
 use std::io;
 use std::path::{Path, PathBuf};
-use thalweg_core::{BrokerEpoch, ErrorCode};
+use thalweg_types::{BrokerEpoch, ErrorCode};
 
 /// The name of the lock file in each data directory.
 pub const LOCK_FILE: &str = ".lock";
@@ -147,7 +147,8 @@ pub fn remove_leftovers(storage: &dyn Storage, dir: &Path) -> Result<usize, Stat
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::{FaultError, OpKind, OpenMode, SimStorage};
+    use crate::storage::OpenMode;
+    use thalweg_sim_disk::{FaultError, OpKind, SimStorage};
 
     const DIR: &str = "/data";
 

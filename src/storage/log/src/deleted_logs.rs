@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use thalweg_core::{PartitionId, TopicId};
+use thalweg_types::{PartitionId, TopicId};
 
 /// The end of the name of such a folder.
 pub(crate) const SUFFIX: &str = "-deleted-topic";
@@ -29,6 +29,11 @@ impl DeletedLogs {
     /// Whether the partition has a folder for which `condition` holds.
     pub fn has(&self, topic: TopicId, partition: PartitionId, condition: fn(&SetAside) -> bool) -> bool {
         self.0.lock().get(&(topic, partition)).is_some_and(condition)
+    }
+
+    /// Whether any folder has records.
+    pub fn has_records(&self) -> bool {
+        self.0.lock().values().any(|folder| folder.log_bytes > 0)
     }
 
     /// Removes a folder from the list.

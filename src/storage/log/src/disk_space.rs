@@ -12,7 +12,7 @@
 //! shutdown needs.
 //!
 //! The records of coordinators may use a little of the free part. A coordinator must write before it serves, and
-//! retention needs its answer to free the disk (ADR 58).
+//! retention needs its answer to free the disk (design/queues.md).
 
 use crate::committer::Callback;
 use crate::storage::{LogFile, OpenMode, Storage};
@@ -21,6 +21,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use thalweg_types::limits::UNMOVED_DISK_PART;
 
 /// The part of the disk that stays free of records: 1 / `KEPT_PART`.
 const KEPT_PART: u64 = 16;
@@ -60,6 +61,26 @@ pub struct DiskSpaceState {
     pub spare_bytes: u64,
     /// How many writes were refused because of too little space.
     pub refusals: u64,
+}
+
+/// The size of a file system, and the space that records can still use. Both are 0 if they are not known.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct DiskUsage {
+    /// The size in bytes.
+    pub capacity_bytes: u64,
+    /// The free bytes, without those that stay free of records. While the disk keeps deleted topics, also without
+    /// those whose use would remove these topics.
+    pub free_bytes: u64,
+}
+
+impl DiskUsage {
+    /// How many more bytes the replicas that move here may use.
+    pub(crate) fn room_for_moves(self) -> u64 {
+        if self.capacity_bytes == 0 {
+            return u64::MAX;
+        }
+        self.free_bytes.saturating_sub(self.capacity_bytes / UNMOVED_DISK_PART)
+    }
 }
 
 /// Tracks the disk space of one data directory.
@@ -190,8 +211,11 @@ impl DiskSpace {
 
     /// Whether so little space is free that deleted partitions are removed without their usual delay.
     pub fn is_short(&self) -> bool {
-        let mark = (self.capacity / SHORT_PART).min(SHORT_BYTES);
-        self.storage.available_bytes(&self.dir).is_ok_and(|available| available < mark)
+        self.storage.available_bytes(&self.dir).is_ok_and(|available| available < self.short_below())
+    }
+
+    fn short_below(&self) -> u64 {
+        (self.capacity / SHORT_PART).min(SHORT_BYTES)
     }
 
     /// Notes that a write was refused because of too little space.
@@ -217,6 +241,17 @@ impl DiskSpace {
         }
     }
 
+    /// Reads the size too, because a disk may be resized while it is in use.
+    pub fn usage(&self, keeps_deleted_topics: bool) -> DiskUsage {
+        let kept = if keeps_deleted_topics { self.short_below() } else { self.kept() };
+        match (self.storage.capacity_bytes(&self.dir), self.storage.available_bytes(&self.dir)) {
+            (Ok(capacity_bytes), Ok(available)) => {
+                DiskUsage { capacity_bytes, free_bytes: available.saturating_sub(kept) }
+            }
+            _ => DiskUsage::default(),
+        }
+    }
+
     /// Creates the reserve file, smaller if there is too little space.
     pub fn take_reserve(&self) {
         let wanted = (self.capacity / RESERVE_PART).min(MAX_RESERVE_BYTES);
@@ -238,7 +273,8 @@ impl DiskSpace {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::{OsStorage, SimStorage};
+    use crate::storage::OsStorage;
+    use thalweg_sim_disk::SimStorage;
 
     /// A disk of 64 MiB with this many free bytes.
     #[derive(Debug)]

@@ -6,8 +6,8 @@ use crate::state_file::{StateFileError, StateFileErrorKind};
 use rustix::io::Errno;
 use std::io;
 use std::path::{Path, PathBuf};
-use thalweg_core::batch::BatchError;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
+use thalweg_types::batch::BatchError;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
 
 /// An error of the file system or of the data directory.
 #[derive(Debug, thiserror::Error)]

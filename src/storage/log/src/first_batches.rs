@@ -8,8 +8,8 @@
 
 use crate::log::Log;
 use crate::segment_checkpoint::SegmentEntry;
-use thalweg_core::batch::BatchHeader;
-use thalweg_core::{LeaderEpoch, Offset};
+use thalweg_types::batch::BatchHeader;
+use thalweg_types::{LeaderEpoch, Offset};
 
 /// What identifies the first batch of a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,7 +1,8 @@
-//! The files that keep the message ids of deleted records (ADR 59).
+//! The files that keep the message ids of deleted records (design/writes.md).
 //!
 //! `OFFSET.ids` is named by the offset of its first id, and holds one record batch. Each record has an id as
 //! its key, the id's offset as its value (8 bytes, big-endian), and the time of the append as its timestamp.
+//! The id's fingerprint is a header, as in the deleted record.
 
 use crate::error::StorageError;
 use crate::segment::Location;
@@ -10,9 +11,10 @@ use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::PathBuf;
-use thalweg_core::batch::{BatchBuilder, BatchIter, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::{Offset, Timestamp};
+use thalweg_types::batch::{BatchBuilder, BatchIter, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::message_id::{IdFingerprint, stored_fingerprint_header};
+use thalweg_types::{Offset, Timestamp};
 
 pub(crate) const EXTENSION: &str = "ids";
 /// The most ids in one file, which then has little more than 1 MiB.
@@ -29,6 +31,8 @@ pub struct StoredId {
     pub offset: Offset,
     /// The time from which its window counts.
     pub stored: Timestamp,
+    /// The fingerprint of the record, if its producer has sent one.
+    pub fingerprint: Option<IdFingerprint>,
 }
 
 impl StoredId {
@@ -38,8 +42,10 @@ impl StoredId {
             return Bytes::new();
         }
         let mut batch = BatchBuilder::new(Compression::None, 0);
-        for StoredId { id, offset, stored } in ids {
-            batch.append(*stored, Some(id), Some(&offset.get().to_be_bytes()), &[]);
+        for StoredId { id, offset, stored, fingerprint } in ids {
+            let fingerprint = fingerprint.as_ref().map(ToString::to_string);
+            let header = fingerprint.as_deref().map(stored_fingerprint_header);
+            batch.append(*stored, Some(id), Some(&offset.get().to_be_bytes()), header.as_slice());
         }
         batch.finish(ProducerStamp::NONE)
     }
@@ -54,7 +60,8 @@ impl StoredId {
             for record in batch.records(&mut scratch, batch.bytes.len()).ok()? {
                 let record = record.ok()?;
                 let offset = Offset(i64::from_be_bytes(record.value?.try_into().ok()?));
-                ids.push(StoredId { id: record.key?.into(), offset, stored: record.timestamp });
+                let fingerprint = IdFingerprint::stored(record.headers.iter());
+                ids.push(StoredId { id: record.key?.into(), offset, stored: record.timestamp, fingerprint });
             }
         }
         Some(ids)
@@ -79,6 +86,12 @@ impl IdFiles {
 
     pub fn is_empty(&self) -> bool {
         self.starts.is_empty() && self.unsaved.is_empty()
+    }
+
+    /// Whether there is an id below `offset`.
+    pub fn has_ids_below(&self, offset: Offset) -> bool {
+        let first_unsaved = self.unsaved.first().map(|id| &id.offset);
+        self.starts.first().into_iter().chain(first_unsaved).any(|first| *first < offset)
     }
 
     /// Whether the last change is only in memory.

@@ -8,14 +8,15 @@
 //! partitions cannot sync a file for each. Until [`LeaderEpochFile::persist`] the log's recovery point stays
 //! at or below [`LeaderEpochFile::unwritten_from`], so that a recovery finds the epoch in the batches.
 
+use crate::batched_storage::BatchedStorage;
 use crate::checkpoint::{self, CheckpointEntry, fields, number};
 use crate::state_file::StateFileError;
-use crate::storage::{BatchedStorage, OpenMode, Storage};
+use crate::storage::{OpenMode, Storage};
 use std::fmt::Write;
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::{LeaderEpoch, Offset};
+use thalweg_types::{LeaderEpoch, Offset};
 
 /// The name of the file in a partition's folder.
 pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
@@ -315,8 +316,8 @@ impl LeaderEpochFile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::{FaultError, OpKind, SimStorage};
     use proptest::prelude::*;
+    use thalweg_sim_disk::{FaultError, OpKind, SimStorage};
 
     fn epochs(entries: &[(i32, i64)]) -> LeaderEpochs {
         LeaderEpochs::from_entries(entries.iter().map(|(e, s)| entry(*e, *s)))

@@ -5,6 +5,7 @@
 //! the page cache. The [`Committer`] of each data directory then syncs the appended records of many logs
 //! together.
 
+mod batched_storage;
 mod caught_up;
 pub mod checkpoint;
 mod cleaner;
@@ -37,7 +38,6 @@ mod segment;
 mod segment_checkpoint;
 mod set_aside;
 pub mod state_file;
-pub mod storage;
 mod summary;
 mod tail;
 mod unsynced;
@@ -49,19 +49,20 @@ pub use cleaner::{
 };
 pub use committer::{Committer, FlushListener};
 pub use config::{FIRST_RESERVE_BYTES, LogConfig, MAX_RESERVE_BYTES, MAX_SEGMENT_BYTES, RetentionLimits};
-pub use disk_space::DiskSpaceState;
+pub use disk_space::{DiskSpaceState, DiskUsage};
 pub use disk_watch::DISK_CHECK_INTERVAL;
 pub use error::{AppendError, OpenError, ReadError, StorageError};
 pub use id_files::StoredId;
 pub use index::aborted::AbortedTransaction;
 pub use log::{
     Appended, CleaningLimit, CutFile, DamagedRange, Fenced, Found, IdPage, Log, LogMode, LogPosition,
-    LogRead, MAX_READ_BYTES, NextUpload, ReadBound, RecoveryReport, SegmentRepair, TailRead, TailReader,
+    LogRead, MAX_READ_BYTES, NextUpload, PendingCleaning, ReadBound, RecoveryReport, SegmentRepair, TailRead,
+    TailReader,
 };
 pub use manager::{
-    CommitMode, DEFAULT_CHECKPOINT_MS, DEFAULT_FREE_BUFFER_BYTES, DEFAULT_HIGH_WATERMARK_CHECKPOINT_MS,
-    DEFAULT_JOURNALED_BYTES, DEFAULT_RETENTION_CHECK_MS, DirState, IsForeign, KnownTopicId, LogManager,
-    LogManagerConfig, LogToKeep, LongWork, NewLog,
+    Arrival, CommitMode, DEFAULT_CHECKPOINT_MS, DEFAULT_FREE_BUFFER_BYTES,
+    DEFAULT_HIGH_WATERMARK_CHECKPOINT_MS, DEFAULT_JOURNALED_BYTES, DEFAULT_RETENTION_CHECK_MS, DirState,
+    IsForeign, KnownTopicId, LogManager, LogManagerConfig, LogToKeep, LongWork, NewLog,
 };
 pub use message_ids::{DEFAULT_MAX_MESSAGE_IDS, IdBudget, IdError, MessageIds};
 pub use pool::{BufferPool, PooledBuffer};
@@ -69,6 +70,7 @@ pub use producer_state::SequenceError;
 pub use saved_metadata::{SAVED_METADATA, read_saved_metadata};
 pub use set_aside::{KnownTopic, SET_ASIDE_NOTE, SetAside};
 pub use tail::DEFAULT_TAIL_BYTES;
+pub use thalweg_files as storage;
 pub use unsynced::{DEFAULT_MAX_UNSYNCED_BYTES, Unsynced};
 pub use uuid_text::DirectoryId;
 pub use volume::FlushObserver;

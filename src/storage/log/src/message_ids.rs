@@ -1,13 +1,14 @@
-//! The recent message ids of a partition, in the memory of its leader (ADR 59).
+//! The recent message ids of a partition, in the memory of its leader (design/writes.md).
 
 use crate::id_files::StoredId;
 use std::collections::{BTreeMap, VecDeque};
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use thalweg_core::batch::{BatchError, BatchHeader, BatchRef, Limits};
-use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{ErrorCode, Offset, ProducerId, Timestamp, message_id};
+use thalweg_types::batch::{BatchError, BatchHeader, BatchRef, Limits};
+use thalweg_types::message_id::{ID_REUSED, IdFingerprint};
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{ErrorCode, Offset, ProducerId, Timestamp, message_id};
 
 /// The default for the most message ids that a broker remembers.
 pub const DEFAULT_MAX_MESSAGE_IDS: u64 = 4_000_000;
@@ -30,6 +31,9 @@ pub enum IdError {
     /// A conditional write could only be stored in part.
     #[error("a conditional write stores all its records or none, but some of its message ids are repeats")]
     PartlyRepeated,
+    /// The first record with an id has another fingerprint.
+    #[error("{ID_REUSED}")]
+    Reused,
 }
 
 impl IdError {
@@ -38,7 +42,7 @@ impl IdError {
         match self {
             IdError::NotLoaded => ErrorCode::LeaderNotAvailable,
             IdError::Full | IdError::Undecided(_) => ErrorCode::Throttled,
-            IdError::PartlyRepeated => ErrorCode::InvalidRequest,
+            IdError::PartlyRepeated | IdError::Reused => ErrorCode::InvalidRequest,
         }
     }
 }
@@ -90,11 +94,52 @@ impl IdBudget {
 /// The hash of an id. Collisions do not happen in practice: it has 128 bits, and its seeds are random.
 pub(crate) type IdHash = [u64; 2];
 
+/// The hashes under which a record is found.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct IdHashes {
+    id: IdHash,
+    alias: Option<Alias>,
+}
+
+/// The second hash of a record that belongs to a request or file.
+#[derive(Debug, Clone, Copy)]
+enum Alias {
+    /// That of its [position](IdFingerprint::position_name).
+    Position(IdHash),
+    /// The record has no position: it is a copy, or its numbered id came without a fingerprint. All such records
+    /// of a request have the same hash.
+    Unplaced(IdHash),
+}
+
+impl IdHashes {
+    /// The hash that tells the record from all others.
+    pub fn identity(self) -> IdHash {
+        match self.alias {
+            Some(Alias::Position(hash)) => hash,
+            Some(Alias::Unplaced(_)) | None => self.id,
+        }
+    }
+
+    fn all(self) -> impl Iterator<Item = IdHash> {
+        let alias = self.alias.map(|(Alias::Position(hash) | Alias::Unplaced(hash))| hash);
+        alias.into_iter().chain([self.id])
+    }
+}
+
+/// The id of a record that is being appended.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct NewId {
+    pub hashes: IdHashes,
+    pub offset: Offset,
+    pub fingerprint: Option<IdFingerprint>,
+}
+
 /// The first record with an id.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Entry {
-    hash: IdHash,
+    hashes: IdHashes,
     pub offset: Offset,
+    pub fingerprint: Option<IdFingerprint>,
     /// The time of its append, by the steady clock.
     stored: Timestamp,
     /// Its producer if it belongs to a transaction, and otherwise [`ProducerId::NONE`].
@@ -109,7 +154,7 @@ pub struct MessageIds {
     entries: VecDeque<Entry>,
     /// The number of the first entry. Entries are numbered in the order of their insertion.
     first_number: usize,
-    /// The number of the valid entry of each id.
+    /// The number of the valid entry of each id and alias.
     numbers: BTreeMap<IdHash, usize>,
     /// The offset of the first entry of each open transaction.
     open: BTreeMap<ProducerId, Offset>,
@@ -143,16 +188,18 @@ impl MessageIds {
             }
             return Ok(());
         }
-        each_stored_id(batch, |id, offset, stored| {
+        each_stored_id(batch, |id, offset, stored, fingerprint| {
             let transaction = transaction_of(&batch.header);
-            self.replay_entry(Entry { hash: self.hash(id), offset, stored, transaction }, now);
+            let hashes = self.hashes(id, fingerprint);
+            self.replay_entry(Entry { hashes, offset, fingerprint, stored, transaction }, now);
         })
     }
 
     /// Applies the next id of a deleted record.
     pub fn replay_deleted(&mut self, deleted: &StoredId, now: Timestamp) {
-        let StoredId { ref id, offset, stored } = *deleted;
-        self.replay_entry(Entry { hash: self.hash(id), offset, stored, transaction: ProducerId::NONE }, now);
+        let StoredId { ref id, offset, stored, fingerprint } = *deleted;
+        let hashes = self.hashes(id, fingerprint);
+        self.replay_entry(Entry { hashes, offset, fingerprint, stored, transaction: ProducerId::NONE }, now);
     }
 
     fn replay_entry(&mut self, entry: Entry, now: Timestamp) {
@@ -167,7 +214,7 @@ impl MessageIds {
     /// Whether a stored batch has an expired id. The ids of all earlier batches are then expired too.
     pub fn has_expired_id(&self, batch: &BatchRef<'_>, now: Timestamp) -> Result<bool, BatchError> {
         let mut found = false;
-        each_stored_id(batch, |_, _, stored| found |= self.is_expired(stored, now))?;
+        each_stored_id(batch, |_, _, stored, _| found |= self.is_expired(stored, now))?;
         Ok(found)
     }
 
@@ -192,12 +239,44 @@ impl MessageIds {
         self.window_ms
     }
 
-    pub(crate) fn hash(&self, id: &[u8]) -> IdHash {
-        self.seeds.each_ref().map(|seed| seed.hash_one(id))
+    pub(crate) fn hashes(&self, id: &[u8], fingerprint: Option<IdFingerprint>) -> IdHashes {
+        let is_numbered = || str::from_utf8(id).is_ok_and(|id| message_id::unnumbered(id) != id);
+        let alias = match fingerprint.and_then(|fingerprint| fingerprint.position_name(id)) {
+            Some(name) => Some(Alias::Position(self.hash(name.as_slice()))),
+            None if fingerprint.is_some() || is_numbered() => {
+                Some(Alias::Unplaced(self.hash_of_unplaced(id)))
+            }
+            None => None,
+        };
+        IdHashes { id: self.hash(id), alias }
     }
 
-    /// The first record with this id within the window.
-    pub(crate) fn find(&self, hash: IdHash, now: Timestamp) -> Option<Entry> {
+    fn hash(&self, name: impl Hash) -> IdHash {
+        self.seeds.each_ref().map(|seed| seed.hash_one(&name))
+    }
+
+    fn hash_of_unplaced(&self, id: &[u8]) -> IdHash {
+        self.hash(("unplaced", message_id::unnumbered(&String::from_utf8_lossy(id))))
+    }
+
+    /// The record within the window that a new one repeats or contradicts.
+    pub(crate) fn find(&self, hashes: IdHashes, now: Timestamp) -> Option<Entry> {
+        let lacks_position = |entry: &Entry| !matches!(entry.hashes.alias, Some(Alias::Position(_)));
+        match hashes.alias {
+            Some(Alias::Position(position)) => self
+                .find_hash(position, now)
+                .or_else(|| self.find_hash(hashes.id, now).filter(lacks_position)),
+            Some(Alias::Unplaced(_)) | None => self.find_hash(hashes.id, now),
+        }
+    }
+
+    /// Whether a record with an unknown `id` may be one without a position whose line has moved.
+    pub(crate) fn may_have_moved(&self, id: &[u8], hashes: IdHashes, now: Timestamp) -> bool {
+        matches!(hashes.alias, Some(Alias::Position(_)))
+            && self.find_hash(self.hash_of_unplaced(id), now).is_some()
+    }
+
+    fn find_hash(&self, hash: IdHash, now: Timestamp) -> Option<Entry> {
         let entry = self.entries[self.numbers.get(&hash)? - self.first_number];
         (!self.is_expired(entry.stored, now)).then_some(entry)
     }
@@ -209,15 +288,18 @@ impl MessageIds {
     }
 
     /// Adds the id of a record of `batch`.
-    pub(crate) fn insert(&mut self, hash: IdHash, offset: Offset, batch: &BatchHeader, stored: Timestamp) {
-        self.push(Entry { hash, offset, stored, transaction: transaction_of(batch) });
+    pub(crate) fn insert(&mut self, id: NewId, batch: &BatchHeader, stored: Timestamp) {
+        let NewId { hashes, offset, fingerprint } = id;
+        self.push(Entry { hashes, offset, fingerprint, stored, transaction: transaction_of(batch) });
     }
 
     fn push(&mut self, entry: Entry) {
         if entry.transaction.is_some() {
             self.open.entry(entry.transaction).or_insert(entry.offset);
         }
-        self.numbers.insert(entry.hash, self.first_number + self.entries.len());
+        for hash in entry.hashes.all() {
+            self.numbers.insert(hash, self.first_number + self.entries.len());
+        }
         self.entries.push_back(entry);
         self.budget.used.fetch_add(1, Ordering::Relaxed);
     }
@@ -259,11 +341,12 @@ impl MessageIds {
         }
     }
 
-    /// Frees the id of an entry, unless a later entry has taken it.
+    /// Frees the id and the alias of an entry, unless a later entry has taken them.
     fn invalidate(&mut self, index: usize) {
-        let hash = self.entries[index].hash;
-        if self.numbers.get(&hash) == Some(&(self.first_number + index)) {
-            self.numbers.remove(&hash);
+        for hash in self.entries[index].hashes.all() {
+            if self.numbers.get(&hash) == Some(&(self.first_number + index)) {
+                self.numbers.remove(&hash);
+            }
         }
     }
 }
@@ -278,16 +361,19 @@ fn transaction_of(batch: &BatchHeader) -> ProducerId {
     if batch.attributes.is_transactional() { batch.producer_id } else { ProducerId::NONE }
 }
 
-/// Passes the id, offset and time of each record with a stored id to `each`.
+/// Passes the id, offset, time and fingerprint of each record with a stored id to `each`.
 pub(crate) fn each_stored_id(
     batch: &BatchRef<'_>,
-    mut each: impl FnMut(&[u8], Offset, Timestamp),
+    mut each: impl FnMut(&[u8], Offset, Timestamp, Option<IdFingerprint>),
 ) -> Result<(), BatchError> {
     batch.walk_with_permit(&mut Vec::new(), Limits::default().max_inflated_bytes, |records| {
         for record in records {
             let record = record?;
             if let Some((id, stored)) = message_id::stored(&record) {
-                each(id, record.offset, stored);
+                // A leader of 0.11 has stored the producer's fingerprint like any other header.
+                let fingerprint = IdFingerprint::stored(record.headers.iter())
+                    .or_else(|| IdFingerprint::requested(record.headers.iter()));
+                each(id, record.offset, stored, fingerprint);
             }
         }
         Ok(())

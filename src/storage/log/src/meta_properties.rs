@@ -8,7 +8,7 @@ use crate::uuid_text::DirectoryId;
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 use std::sync::Arc;
-use thalweg_core::{BrokerId, ClusterId};
+use thalweg_types::{BrokerId, ClusterId};
 
 /// The name of the file in each data directory.
 pub const META_PROPERTIES: &str = "meta.properties";
@@ -224,7 +224,7 @@ fn unescape(text: &str) -> Option<String> {
 mod tests {
     use super::*;
     use crate::state_file::StateFileErrorKind;
-    use crate::storage::SimStorage;
+    use thalweg_sim_disk::SimStorage;
 
     const ID: DirectoryId = DirectoryId([7; 16]);
 

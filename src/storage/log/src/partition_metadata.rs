@@ -7,7 +7,7 @@ use crate::storage::{OpenMode, Storage};
 use crate::uuid_text;
 use std::io::{self, IoSlice};
 use std::path::Path;
-use thalweg_core::TopicId;
+use thalweg_types::TopicId;
 
 /// The name of the file in a partition's folder.
 pub const PARTITION_METADATA: &str = "partition.metadata";
@@ -90,7 +90,7 @@ pub(crate) fn write_in_batch(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::SimStorage;
+    use thalweg_sim_disk::SimStorage;
 
     #[test]
     fn the_text_is_kafkas_and_reads_back() {

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::{Arc, Weak};
-use thalweg_core::TopicPartition;
+use thalweg_types::TopicPartition;
 
 /// The most logs that are copied while the lock is held. The committer needs the same lock.
 const COPIED_AT_ONCE: usize = 256;

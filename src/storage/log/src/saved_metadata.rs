@@ -7,7 +7,7 @@
 use crate::state_file::{self, StateFileError};
 use crate::storage::Storage;
 use std::path::{Path, PathBuf};
-use thalweg_core::crc32c;
+use thalweg_types::crc32c;
 
 /// The name of the file in each data directory.
 pub const SAVED_METADATA: &str = "cluster-metadata.image";
@@ -50,7 +50,8 @@ pub(crate) fn write(storage: &dyn Storage, dir: &Path, metadata: &[u8]) -> Resul
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::{OpenMode, SimStorage};
+    use crate::storage::OpenMode;
+    use thalweg_sim_disk::SimStorage;
 
     #[test]
     fn it_survives_a_power_cut_and_damage_is_noticed() {

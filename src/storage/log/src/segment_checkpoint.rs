@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::{Offset, PartitionId, TopicId, crc32c};
+use thalweg_types::{Offset, PartitionId, TopicId, crc32c};
 
 /// Bytes of the magic and the checksum.
 const HEADER_BYTES: usize = 8;
@@ -165,7 +165,7 @@ mod tests {
     use crate::first_batches::FirstBatch;
     use crate::summary::SegmentSummary;
     use proptest::prelude::*;
-    use thalweg_core::LeaderEpoch;
+    use thalweg_types::LeaderEpoch;
 
     /// Whether the entries in `body` are refused, or encode to the same bytes.
     fn is_refused_or_same<E: SegmentEntry>(body: &[u8]) -> bool {

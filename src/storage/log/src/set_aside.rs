@@ -7,10 +7,11 @@
 
 use crate::log::Log;
 use crate::meta_properties::{PropertiesError, escape, parse};
+use data_encoding::HEXLOWER;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::PathBuf;
-use thalweg_core::{BrokerId, MetadataVersion, Offset, PartitionId, TopicId, TopicName, TopicPartition};
+use thalweg_types::{BrokerId, MetadataVersion, Offset, PartitionId, TopicId, TopicName, TopicPartition};
 
 /// The name of the note in a folder that was set aside.
 pub const SET_ASIDE_NOTE: &str = "set-aside.properties";
@@ -99,11 +100,7 @@ pub(crate) struct Note {
 /// `<topic>-<partition>.<32 hex digits><suffix>`. The topic's name is cut if the folder name would be too
 /// long.
 pub(crate) fn folder_name(partition: &TopicPartition, id: [u8; 16], suffix: &str) -> String {
-    let mut tail = format!("-{}.", partition.partition);
-    for byte in id {
-        let _ = write!(tail, "{byte:02x}"); // writing to a String cannot fail
-    }
-    tail.push_str(suffix);
+    let tail = format!("-{}.{}{suffix}", partition.partition, HEXLOWER.encode(&id));
     let topic = partition.topic.as_str();
     format!("{}{tail}", &topic[..topic.len().min(MAX_NAME - tail.len())])
 }
@@ -165,7 +162,7 @@ impl Note {
                     is_incomplete: values.number("incomplete").unwrap_or(false),
                 };
                 let in_order = Offset::ZERO <= log.start && log.start <= log.end;
-                Some(log).filter(|_| in_order)
+                in_order.then_some(log)
             }
         };
         let topic = match values.get("known.at") {

@@ -11,7 +11,7 @@ use crate::storage::{OpenMode, Storage};
 use std::ffi::OsString;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 
 /// The largest state file that is read, in bytes. It has room for a million entries. A larger file cannot be
 /// valid.
@@ -131,7 +131,7 @@ fn write_and_rename(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::SimStorage;
+    use thalweg_sim_disk::SimStorage;
 
     #[test]
     fn a_power_cut_at_any_call_leaves_the_old_or_the_new_content() {

@@ -7,7 +7,7 @@
 
 use crate::log::Log;
 use crate::segment_checkpoint::SegmentEntry;
-use thalweg_core::{Offset, Timestamp};
+use thalweg_types::{Offset, Timestamp};
 
 /// The summary of a closed segment, or of the active segment of a closed log. Stored in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

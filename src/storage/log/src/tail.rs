@@ -1,5 +1,5 @@
 //! Keeps recently appended batches in memory until the log's followers have read them. The batches then need
-//! not be read from the file (ADR 23).
+//! not be read from the file (design/replication.md).
 //!
 //! ```text
 //!   append ──► [ batch ][ batch ][ batch ]   the log's tail
@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use thalweg_core::Offset;
-use thalweg_core::batch::BatchHeader;
+use thalweg_types::Offset;
+use thalweg_types::batch::BatchHeader;
 
 /// The limit for all tails of a process together, in bytes.
 pub const DEFAULT_TAIL_BYTES: usize = 64 << 20;

@@ -29,8 +29,8 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{Offset, TopicPartition};
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::{Offset, TopicPartition};
 
 /// After this time without a sync, the disk counts as idle.
 const IDLE_AFTER: Duration = Duration::from_secs(1);

@@ -4,8 +4,8 @@ use crate::bundle::Chunk;
 use crate::encoding::{Extent, decode_list, encode_list};
 use bytes::{Buf, BufMut, Bytes};
 use std::ops::Range;
-use thalweg_core::batch::BatchIter;
-use thalweg_core::{Offset, Timestamp, crc32c};
+use thalweg_types::batch::BatchIter;
+use thalweg_types::{Offset, Timestamp, crc32c};
 
 /// The maximum size of a block, unless it is a single batch.
 pub const BLOCK_BYTES: usize = 64 << 10;

@@ -1,6 +1,7 @@
 //! Builds the client for a bucket of S3, Azure or Google, from its URL and the environment.
 
 mod credentials;
+mod google;
 mod s3;
 mod settings;
 mod store;
@@ -67,15 +68,17 @@ pub(crate) fn open(url: &Url, environment: &Environment) -> BucketStore {
 fn settings(cloud: Cloud, url: &Url, environment: &Environment) -> Result<Settings, SettingError> {
     let mut settings = Settings::read(cloud, url, environment)?;
     credentials::check(cloud, &settings, environment)?;
-    if cloud == Cloud::S3 {
-        s3::complete(&mut settings, url)?;
+    match cloud {
+        Cloud::S3 => s3::complete(&mut settings, url)?,
+        Cloud::Google => google::load_key(&mut settings)?,
+        Cloud::Azure => {}
     }
     Ok(settings)
 }
 
 fn client(url: &Url, environment: &Environment) -> Result<Arc<dyn ObjectStore>, SettingError> {
     // The HTTP client takes the provider of the process. It is no error if that is set already.
-    let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
+    let _ = thalweg_tls::crypto_provider().install_default();
     let cloud = Cloud::of(url).ok_or_else(|| SettingError("the URL names no bucket".to_owned()))?;
     let (_, prefix) = ObjectStoreScheme::parse(url).map_err(object_store::Error::from)?;
     let settings = settings(cloud, url, environment)?;

@@ -10,9 +10,9 @@
 
 use crate::encoding::{Extent, decode_list, encode_list};
 use bytes::{Buf, BufMut, Bytes};
-use thalweg_core::{LeaderEpoch, Offset, ProducerId, Timestamp};
 use thalweg_log::AbortedTransaction;
 use thalweg_log::leader_epoch::EpochStart;
+use thalweg_types::{LeaderEpoch, Offset, ProducerId, Timestamp};
 
 /// Whole batches with one checksum. No download is larger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

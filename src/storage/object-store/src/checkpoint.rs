@@ -1,4 +1,4 @@
-//! [`Checkpoint`]: the offsets of all groups, and the ends of the partitions after them (ADR 55).
+//! [`Checkpoint`]: the offsets of all groups, and the ends of the partitions after them (design/tiering.md).
 //!
 //! A group writes its output before it commits. So a store that has all records up to these ends also has
 //! the output that belongs to these offsets. The store then *covers* the checkpoint.
@@ -12,7 +12,7 @@ use object_store::ObjectStore;
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use thalweg_core::{LeaderEpoch, MetadataVersion, Offset, Timestamp, TopicId, TopicName};
+use thalweg_types::{LeaderEpoch, MetadataVersion, Offset, Timestamp, TopicId, TopicName};
 
 /// This many of the newest checkpoints are all kept. Half as many are kept for each doubling of the age.
 const KEPT_NEWEST: u64 = 16;

@@ -4,7 +4,7 @@ use crate::TierError;
 use bytes::{Buf, BufMut, Bytes};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
-use thalweg_core::crc32c;
+use thalweg_types::crc32c;
 
 /// The most bytes that are read from the store at once.
 pub const MAX_BYTES: usize = 256 << 20;

@@ -1,8 +1,8 @@
 //! [`TierError`].
 
 use object_store::path::Path;
-use thalweg_core::{ErrorCode, Offset, Retriable};
 use thalweg_log::ReadError;
+use thalweg_types::{ErrorCode, Offset, Retriable};
 
 /// Why an upload or a read has failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -11,8 +11,8 @@
 
 use object_store::path::Path;
 use std::sync::Arc;
-use thalweg_core::metadata::tier::ManifestId;
-use thalweg_core::{LeaderEpoch, Offset, PartitionId, TopicId};
+use thalweg_types::tier::ManifestId;
+use thalweg_types::{LeaderEpoch, Offset, PartitionId, TopicId};
 
 /// The longest name of a folder, in bytes.
 const MAX_FOLDER_LEN: usize = 1024;

@@ -21,7 +21,6 @@ mod deletion;
 mod encoding;
 mod error;
 mod folder_store;
-pub mod histories;
 mod keys;
 mod listing;
 mod location;
@@ -41,6 +40,7 @@ mod upload;
 pub use bundle::{EndState, decode_aborted, encode_aborted};
 pub use check::{CheckError, check};
 pub use deletion::delete;
+pub use encoding::{get_checked, put_checked};
 pub use error::TierError;
 pub use keys::{Folder, SegmentId};
 pub use listing::Listing;
@@ -51,7 +51,7 @@ pub use object_store::path::Path as Key;
 pub use read::{Read, TierRead, TierReader};
 pub use retention::Retention;
 pub use segment::Segment;
-pub use thalweg_core::metadata::tier::ManifestId;
+pub use thalweg_types::tier::ManifestId;
 pub use upload::{CHUNK_BYTES, upload};
 
 /// Decodes any bytes as each structure that the store holds, for the fuzzer.

@@ -6,8 +6,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectStore;
 use object_store::path::Path;
 use std::collections::{BTreeMap, HashMap, HashSet};
-use thalweg_core::metadata::tier::ManifestId;
-use thalweg_core::{LeaderEpoch, Offset};
+use thalweg_types::tier::ManifestId;
+use thalweg_types::{LeaderEpoch, Offset};
 
 /// How many bundles are read at the same time.
 const PARALLEL_BUNDLES: usize = 8;

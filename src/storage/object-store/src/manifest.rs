@@ -14,9 +14,9 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectStore;
 use object_store::path::Path;
 use std::ops::Range;
-use thalweg_core::metadata::tier::{ManifestId, TierState};
-use thalweg_core::{LeaderEpoch, Offset};
 use thalweg_log::leader_epoch::{EpochStart, LeaderEpochs};
+use thalweg_types::tier::{ManifestId, TierState};
+use thalweg_types::{LeaderEpoch, Offset};
 
 /// The number of segments in a page.
 pub const PAGE_SEGMENTS: usize = 1_000;

@@ -23,10 +23,10 @@ use parking_lot::{Mutex, MutexGuard};
 use runs::Runs;
 use spans::{Place, Span};
 use std::sync::Arc;
-use thalweg_core::batch::{BatchError, BatchIter};
-use thalweg_core::{LeaderEpoch, Offset, Timestamp};
 use thalweg_log::AbortedTransaction;
 use thalweg_runtime::blocking;
+use thalweg_types::batch::{BatchError, BatchIter};
+use thalweg_types::{LeaderEpoch, Offset, Timestamp};
 use tokio::time::Instant;
 
 /// The largest size to which a stored batch may decompress, as in a local log.

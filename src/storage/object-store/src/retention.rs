@@ -1,7 +1,7 @@
 //! [`Retention`]: decides which uploaded segments are too old, or too many.
 
 use crate::{Manifest, Segment};
-use thalweg_core::{Moment, Offset};
+use thalweg_types::{Moment, Offset};
 
 /// The limits of a partition, for the store and the disk together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

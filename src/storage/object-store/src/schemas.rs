@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
-use thalweg_core::{Timestamp, TopicId, crc32c};
+use thalweg_types::{Timestamp, TopicId, crc32c};
 
 /// Names one copy in the store.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,8 +4,8 @@ use crate::encoding::{self, Extent, SEAL_BYTES, seal, unseal};
 use crate::{Folder, SegmentId, TierError};
 use bytes::{Buf, BufMut, Bytes};
 use object_store::{GetOptions, GetRange, ObjectStore, ObjectStoreExt};
-use thalweg_core::batch::HEADER_LEN;
-use thalweg_core::{LeaderEpoch, Offset, Timestamp};
+use thalweg_types::batch::HEADER_LEN;
+use thalweg_types::{LeaderEpoch, Offset, Timestamp};
 
 /// The size of an encoded segment without its id.
 const FIELDS_BYTES: usize = 32 + Extent::BYTES;

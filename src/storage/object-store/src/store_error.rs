@@ -79,7 +79,7 @@ impl TierError {
     }
 
     /// Converts the store's error about a list.
-    pub(crate) fn of_list(prefix: &Path, error: Error) -> TierError {
+    pub fn of_list(prefix: &Path, error: Error) -> TierError {
         TierError::of_request(error).in_context(&format!("cannot list {prefix}/"))
     }
 

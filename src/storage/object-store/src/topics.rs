@@ -8,9 +8,9 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use thalweg_core::config::Overrides;
-use thalweg_core::metadata::limits::MAX_PARTITIONS_PER_TOPIC;
-use thalweg_core::{Timestamp, TopicId, TopicName, crc32c};
+use thalweg_types::config::Overrides;
+use thalweg_types::limits::MAX_PARTITIONS_PER_TOPIC;
+use thalweg_types::{Timestamp, TopicId, TopicName, crc32c};
 
 /// How many objects of a deleted topic are listed before they are deleted.
 const PURGE_AT_ONCE: usize = 1_000;

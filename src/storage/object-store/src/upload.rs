@@ -8,9 +8,9 @@ use bytes::Bytes;
 use object_store::ObjectStore;
 use std::collections::BTreeMap;
 use std::ops::Range;
-use thalweg_core::batch::BatchIter;
-use thalweg_core::{Offset, Timestamp};
 use thalweg_log::LogRead;
+use thalweg_types::batch::BatchIter;
+use thalweg_types::{Offset, Timestamp};
 
 /// How many bytes each read of an upload should ask for. With batches of the usual size, a chunk then has 4 MiB or more.
 pub const CHUNK_BYTES: usize = 5 << 20;

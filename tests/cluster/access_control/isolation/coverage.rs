@@ -34,7 +34,7 @@ fn each_rpc_has_an_entry() {
 
 #[test]
 fn each_http_route_has_an_entry() {
-    let routes = routes_in_folder(&from_workspace(Path::new("src/http/src")));
+    let routes = routes_in_folder(&from_workspace(Path::new("src/protocols/http/src")));
     let sent = Vec::from_iter(requests_of_the_shop_team().iter().filter_map(|request| route_of(request)));
     let missing = Vec::from_iter(routes.iter().filter(|route| !sent.iter().any(|one| matches(route, one))));
     assert!(missing.is_empty(), "add these routes to one of the scripts {SHOP_SCRIPTS:?}: {missing:?}");
@@ -45,7 +45,7 @@ fn each_http_route_has_an_entry() {
 
 #[test]
 fn the_openapi_file_has_exactly_the_routes_of_the_schema_registry() {
-    let text = std::fs::read_to_string(from_workspace(Path::new("src/http/openapi.json"))).unwrap();
+    let text = std::fs::read_to_string(from_workspace(Path::new("src/protocols/http/openapi.json"))).unwrap();
     let file: serde_json::Value = serde_json::from_str(&text).unwrap();
     let mut described = Vec::new();
     for (path, operations) in file["paths"].as_object().unwrap() {
@@ -54,7 +54,7 @@ fn the_openapi_file_has_exactly_the_routes_of_the_schema_registry() {
         described
             .extend(tagged.filter_map(|(method, _)| route_of(&format!("{} {path}", method.to_uppercase()))));
     }
-    let routes = routes_in_folder(&from_workspace(Path::new("src/http/src/registry")));
+    let routes = routes_in_folder(&from_workspace(Path::new("src/protocols/http/src/registry")));
     for route in &routes {
         assert!(described.iter().any(|one| matches(route, one)), "add {route:?} to openapi.json");
     }

@@ -3,8 +3,8 @@
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use std::collections::BTreeSet;
-use thalweg_core::batch::{BatchHeader, HEADER_LEN, MAGIC, ProducerStamp};
-use thalweg_core::compression::Compression;
+use thalweg_types::batch::{BatchHeader, HEADER_LEN, MAGIC, ProducerStamp};
+use thalweg_types::compression::Compression;
 
 const PREFIX: &str = "SECRET_";
 /// The position of the format's version in a record batch.

@@ -13,7 +13,7 @@
 
 use prost_reflect::{DynamicMessage, Value};
 use std::collections::BTreeMap;
-use thalweg_core::TopicId;
+use thalweg_types::TopicId;
 
 /// An entry of a script.
 pub struct Entry {

@@ -13,6 +13,7 @@ use tempfile::TempDir;
 type ClusterJob = (&'static str, fn(&Trial, &mut Cluster));
 
 const CLUSTER: &str = "cluster describe";
+const BALANCER: &str = "cluster balancer";
 const TOPIC: &str = "topic describe TOPIC";
 const MOVED: Effect = shows(TOPIC, r#""replicas":[2]"#);
 
@@ -23,17 +24,23 @@ pub const VIEWS: &[Job] = &[
         job.lists("broker list -o json", "log_directories");
         job.reads("topic reassign -o json", "[]");
         job.reads("cluster features", "FeatureLevel");
+        job.reads("cluster balancer", "State");
     }),
 ];
 
 /// The jobs that begin below the newest feature level.
 pub const UPGRADES: &[Job] = &[("raise the feature level", |job| {
-    job.changes("cluster features upgrade --level 18", &[shows("cluster features", r#""level":18"#)]);
+    job.changes("cluster features upgrade --level 20", &[shows("cluster features", r#""level":20"#)]);
 })];
 
 /// The jobs that need separate processes. They run in this order, and begin with brokers 1 and 2.
 pub const OPERATIONS: &[ClusterJob] = &[
-    // Elections come first: after a move, the controller elects the preferred leaders itself.
+    ("pause, resume and throttle the balancer", |job, _| {
+        job.changes("cluster balancer pause", &[shows(BALANCER, r#""state":"paused""#)]);
+        job.changes("cluster balancer resume", &[lacks(BALANCER, r#""state":"paused""#)]);
+        job.changes("cluster balancer throttle 1GiB", &[shows(BALANCER, "1073741824")]);
+    }),
+    // Elections come before moves: after a move, the controller elects the preferred leaders itself.
     ("elect leaders of single partitions, or of the whole cluster", |job, cluster| {
         elect(job, cluster, "topic elect-leaders TOPIC --partition 0");
         elect(job, cluster, "topic elect-leaders");

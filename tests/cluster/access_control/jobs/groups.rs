@@ -32,6 +32,10 @@ pub const JOBS: &[Job] = &[
         job.prepare(GROUP_AT_START);
         job.changes("group reset-offsets GROUP --topic TOPIC --to-latest --execute", &[GROUP_AT_END]);
     }),
+    ("change a group's filter", |job| {
+        job.prepare(GROUP_AT_START);
+        job.changes("group configure GROUP --filter key=wanted", &[shows(DESCRIBE, "key=wanted")]);
+    }),
     ("delete a group's offsets", |job| {
         job.prepare(GROUP_AT_START);
         job.changes("group delete-offsets GROUP --topic TOPIC", &[lacks(DESCRIBE, "TOPIC")]);

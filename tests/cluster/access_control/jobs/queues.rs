@@ -65,12 +65,13 @@ pub const JOBS: &[Job] = &[
         job.prepare(&["topic create LETTERS", SET_LETTERS]);
         reject_a_record(job);
         shows("queue dead QUEUE", r#""copied":true"#).wait(job);
-        let written = shows("consume TOPIC --from-beginning --until-end", r#""offset":1"#);
+        let written = shows(DESCRIBE, r#""waiting":1"#);
         let remembered = shows(DESCRIBE, r#""dead":0"#);
         job.changes("queue retry QUEUE --from-dead-letter-topic", &[written, remembered]);
     }),
     ("reset a queue", |job| {
         reject_a_record(job);
+        job.prepare(&["queue discard QUEUE --topic TOPIC --all"]);
         let waits_again = shows(DESCRIBE, r#""waiting":1"#);
         job.changes("queue reset QUEUE --topic TOPIC --to-earliest --execute", &[waits_again]);
     }),

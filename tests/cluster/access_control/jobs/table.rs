@@ -3,7 +3,7 @@
 use crate::harness::from_workspace;
 use std::path::Path;
 use std::sync::LazyLock;
-use thalweg_core::access::Operation;
+use thalweg_types::access::Operation;
 
 /// The rows of all sections.
 pub static ROWS: LazyLock<Vec<Row>> = LazyLock::new(|| {

@@ -6,8 +6,8 @@ use super::table::{self, Needs, Permission};
 use std::error::Error;
 use std::ops::Deref;
 use thalweg_client::Client;
-use thalweg_core::access::{AccessRule, Operation, Principal, ResourcePattern};
 use thalweg_proto::access::rule_to_proto;
+use thalweg_types::access::{AccessRule, Operation, Principal, ResourcePattern};
 
 /// The permissions of the user who tries the jobs of super users.
 const EVERYTHING: [&str; 7] = [

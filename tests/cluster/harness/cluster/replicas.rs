@@ -4,7 +4,7 @@ use super::{Cluster, PartitionState};
 use crate::harness::cli::Cli;
 use crate::harness::continuous_producer::{Acknowledged, Reading, Sent, read_all};
 use crate::harness::logs::segments;
-use thalweg_core::batch::BatchIter;
+use thalweg_types::batch::BatchIter;
 
 impl Cluster {
     /// Reads a whole topic.

@@ -1,5 +1,7 @@
 //! [`OtlpReceiver`]: an OTLP collector for tests. It keeps everything in memory as plain values.
+#![forbid(unsafe_code)]
 
+use data_encoding::HEXLOWER;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -16,9 +18,10 @@ use opentelemetry_proto::tonic::trace::v1::{Span, span, status};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
-use crate::net::BindError;
-use crate::tls::PortTls;
-use crate::{GrpcServer, Incoming, Shutdown};
+use thalweg_runtime::ServerTls;
+use thalweg_runtime::net::BindError;
+use thalweg_runtime::{GrpcServer, Incoming, Shutdown};
+use thalweg_tls::Tls;
 
 /// Names and values, all as text.
 pub type Attributes = BTreeMap<String, String>;
@@ -132,9 +135,9 @@ impl OtlpReceiver {
         Self::start_with(address, None)
     }
 
-    /// Listens on `address`, with the TLS settings `tls`.
-    pub fn start_with(address: SocketAddr, tls: Option<PortTls>) -> Result<OtlpReceiver, BindError> {
-        let listener = crate::bind(address)?;
+    /// Listens on `address`, and demands a client certificate if there is `tls`.
+    pub fn start_with(address: SocketAddr, tls: Option<Tls>) -> Result<OtlpReceiver, BindError> {
+        let listener = thalweg_runtime::bind(address)?;
         let address = listener.local_addr().unwrap_or(address);
         let store =
             Store { received: Arc::default(), refusals: Arc::default(), changed: watch::Sender::new(()) };
@@ -145,6 +148,7 @@ impl OtlpReceiver {
             .build()
             .expect("three services with the default bounds go together");
         let shutdown = Shutdown::new();
+        let tls = tls.map(|tls| ServerTls::required(tls).internal_port());
         let incoming = Incoming::from_listener(listener, true).with_tls(tls);
         tokio::spawn(server.serve(incoming, shutdown.clone()));
         Ok(OtlpReceiver { address, store, shutdown })
@@ -300,8 +304,8 @@ impl logs_service::logs_service_server::LogsService for Store {
                         severity: record.severity_text,
                         body: record.body.map(text).unwrap_or_default(),
                         attributes: attributes(record.attributes),
-                        trace_id: hex(&record.trace_id),
-                        span_id: hex(&record.span_id),
+                        trace_id: HEXLOWER.encode(&record.trace_id),
+                        span_id: HEXLOWER.encode(&record.span_id),
                     }));
                 }
             }
@@ -318,9 +322,9 @@ fn span_of(service: &str, resource: &Attributes, span: Span) -> ReceivedSpan {
     ReceivedSpan {
         service: service.to_owned(),
         resource: resource.clone(),
-        trace_id: hex(&span.trace_id),
-        span_id: hex(&span.span_id),
-        parent_span_id: hex(&span.parent_span_id),
+        trace_id: HEXLOWER.encode(&span.trace_id),
+        span_id: HEXLOWER.encode(&span.span_id),
+        parent_span_id: HEXLOWER.encode(&span.parent_span_id),
         kind: match span.kind() {
             span::SpanKind::Server => "Server",
             span::SpanKind::Client => "Client",
@@ -328,7 +332,11 @@ fn span_of(service: &str, resource: &Attributes, span: Span) -> ReceivedSpan {
             span::SpanKind::Consumer => "Consumer",
             span::SpanKind::Internal | span::SpanKind::Unspecified => "Internal",
         },
-        links: span.links.iter().map(|link| (hex(&link.trace_id), hex(&link.span_id))).collect(),
+        links: span
+            .links
+            .iter()
+            .map(|link| (HEXLOWER.encode(&link.trace_id), HEXLOWER.encode(&link.span_id)))
+            .collect(),
         failed: span.status.as_ref().is_some_and(|status| status.code() == status::StatusCode::Error),
         start: span.start_time_unix_nano,
         end: span.end_time_unix_nano,
@@ -382,8 +390,4 @@ fn text(value: AnyValue) -> String {
         Some(any_value::Value::DoubleValue(value)) => value.to_string(),
         other => format!("{other:?}"),
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -2,13 +2,13 @@
 
 use super::fault::{Failure, OpKind, PowerCut};
 use super::state::{FileChange, InodeId, State, put};
-use crate::storage::{DIRECT_ALIGN, DirLock, LogFile, Mapping};
 use parking_lot::{Mutex, MutexGuard};
 use std::fmt;
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::sync::Arc;
-use thalweg_core::Timestamp;
+use thalweg_files::{DIRECT_ALIGN, DirLock, LogFile, Mapping};
+use thalweg_types::Timestamp;
 
 pub(super) type Shared = Arc<Mutex<State>>;
 

@@ -5,6 +5,7 @@
 //! unsynced write can survive completely, not at all, up to a sector, or in random 512-byte sectors. An
 //! unsynced creation, rename or removal survives or not. POSIX allows all this, although ext4 loses less. So
 //! code that passes these tests does not depend on a special file system.
+#![forbid(unsafe_code)]
 
 mod crash;
 mod damage;
@@ -13,20 +14,21 @@ mod file;
 mod rng;
 mod state;
 #[cfg(test)]
+mod suite;
+#[cfg(test)]
 mod tests;
 
 pub use damage::DiskCopy;
 pub use fault::{FaultError, OpKind, PowerCut, is_power_cut};
 
-use super::{DirEntry, DirLock, LogFile, OpenMode, Storage, SyncBatch};
 use file::{Shared, SimFile, SimLock};
 use parking_lot::{Mutex, MutexGuard};
 use state::{Dir, File, FileChange, Inode, InodeId, NameChange, ROOT, State};
-use std::fmt;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::Timestamp;
+use std::{fmt, io};
+use thalweg_files::{DirEntry, DirLock, LogFile, OpenMode, Storage, SyncBatch};
+use thalweg_types::Timestamp;
 
 /// The result of [`Storage::available_bytes`] without a capacity limit: 1 TiB.
 const UNLIMITED_BYTES: u64 = 1 << 40;
@@ -109,6 +111,12 @@ impl SimStorage {
     /// and fail with `StorageFull`. `None` removes the limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.shared.lock().capacity = bytes;
+    }
+
+    /// Gives the disk a size, from which it reports its free space. Only a [capacity](Self::set_capacity) refuses
+    /// writes. Without a size, [`Storage::capacity_bytes`] is unsupported.
+    pub fn set_size(&self, bytes: u64) {
+        self.shared.lock().size = Some(bytes);
     }
 
     /// Sets the clock for the modification times of files. Before the first call files have no modification
@@ -306,7 +314,12 @@ impl Storage for SimStorage {
         let state = self.shared.lock();
         state.plan.alive()?;
         state.lookup(dir)?;
-        Ok(state.available().unwrap_or(UNLIMITED_BYTES))
+        let of_size = state.size.map(|size| size.saturating_sub(state.used()));
+        Ok(state.available().into_iter().chain(of_size).min().unwrap_or(UNLIMITED_BYTES))
+    }
+
+    fn capacity_bytes(&self, _: &Path) -> io::Result<u64> {
+        self.shared.lock().size.ok_or_else(|| io::ErrorKind::Unsupported.into())
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DirLock>> {

@@ -6,7 +6,7 @@ use super::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::io;
 use std::path::{Component, Path};
-use thalweg_core::Timestamp;
+use thalweg_types::Timestamp;
 
 pub(super) type InodeId = u64;
 pub(super) const ROOT: InodeId = 0;
@@ -70,6 +70,8 @@ pub(super) struct State {
     pub pending_names: Vec<NameChange>,
     pub next_inode: InodeId,
     pub capacity: Option<u64>,
+    /// The size that the disk reports.
+    pub size: Option<u64>,
     /// The time of the disk's clock.
     pub time: Option<Timestamp>,
     pub plan: FaultPlan,
@@ -104,6 +106,7 @@ impl State {
             pending_names: Vec::new(),
             next_inode: ROOT + 1,
             capacity: None,
+            size: None,
             time: None,
             plan: FaultPlan::default(),
             rng: Rng::new(seed),

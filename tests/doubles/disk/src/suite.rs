@@ -1,10 +1,11 @@
 //! Conformance tests for [`Storage`]. Each implementation must pass all of them.
 
-use super::{DIRECT_ALIGN, LogFile, OpenMode, OsStorage, SimStorage, Storage};
+use super::SimStorage;
 use proptest::prelude::*;
 use std::io::{ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
-use thalweg_core::Timestamp;
+use thalweg_files::{DIRECT_ALIGN, LogFile, OpenMode, OsStorage, Storage};
+use thalweg_types::Timestamp;
 
 /// A storage with an empty directory for a test.
 struct World {

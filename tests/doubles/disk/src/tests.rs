@@ -1,8 +1,8 @@
 //! Tests of what the simulated disk keeps and loses.
 
 use super::*;
-use crate::storage::{LogFile, OpenMode, Storage};
 use std::io::{ErrorKind, IoSlice};
+use thalweg_files::{LogFile, OpenMode, Storage};
 
 fn write(file: &dyn LogFile, offset: u64, bytes: &[u8]) -> io::Result<()> {
     file.write_all_at(&mut [IoSlice::new(bytes)], offset)

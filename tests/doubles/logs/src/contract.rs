@@ -3,18 +3,18 @@
 //! A fixture has one broker that always leads, so nothing here checks changes of the leader or followers.
 
 use super::{ALL_BYTES, START_TIME, append_values, batch, read_values, records, transactional_batch, values};
-use crate::logs::{
+use std::ops::Range;
+use std::time::Duration;
+use thalweg_cluster_logs::logs::{
     AppendRequest, Deadlines, FoundOffset, Isolation, Logs, MAX_PARTITIONS, NewRecords, OffsetQuery,
     OffsetsRequest, PartitionRef, ReadBatches, ReadPosition, ReadRequest, ReadSource,
 };
-use std::ops::Range;
-use std::time::Duration;
-use thalweg_core::batch::BatchIter;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::stored_read::Ends;
-use thalweg_core::transaction::Outcome;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, ProducerId, TopicId};
 use thalweg_proto::ApiError;
+use thalweg_types::batch::BatchIter;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::stored_read::Ends;
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, ProducerId, TopicId};
 use tokio::time::{Instant, timeout};
 
 const TOPIC: &str = "orders";
@@ -231,6 +231,7 @@ pub async fn a_partition_fails_alone(fixture: &impl Fixture) {
     let found: Vec<_> = found.into_iter().map(|result| result.map_err(|error| error.code)).collect();
     let end = |offset| FoundOffset {
         offset: Some(Offset(offset)),
+        acknowledged_end: Some(Offset(offset)),
         log_start: Some(Offset(0)),
         leader_epoch: LeaderEpoch(0),
     };

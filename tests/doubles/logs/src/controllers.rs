@@ -1,28 +1,26 @@
 //! [`MemoryControllers`]: the metadata, the clock and the configuration of a cluster with one broker.
 
-use crate::CallFuture;
-use crate::config::{BrokerLimits, Intervals, LogsConfig};
-use crate::local::{ControllerCalls, InternalTopic};
 use parking_lot::Mutex;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_client::controllers::{ClusterClock, MetadataStore};
-use thalweg_core::metadata::backup::BackupChange;
-use thalweg_core::metadata::command::{
+use thalweg_cluster_logs::CallFuture;
+use thalweg_cluster_logs::config::{BrokerLimits, Intervals, LogsConfig};
+use thalweg_cluster_logs::local::{ControllerCalls, InternalTopic};
+use thalweg_controller_client::{ClusterClock, MetadataStore};
+use thalweg_metadata::backup::BackupChange;
+use thalweg_metadata::command::{
     AllocateProducerIds, BeginLeadership, BrokerRef, CreateTopic, DeleteTopic, InitCluster, PlacementSpec,
     RegisterBroker, TopicRef,
 };
-use thalweg_core::metadata::image::FEATURE_LEVEL;
-use thalweg_core::metadata::limits::PRODUCER_ID_BLOCK;
-use thalweg_core::metadata::mirror::MirrorCommand;
-use thalweg_core::metadata::shards::{
-    DELAYED_TOPIC, FIXED_SETTINGS, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, is_reserved,
-};
-use thalweg_core::metadata::{Command, Endpoint, LeadershipId, Response, dry_run};
-use thalweg_core::{BrokerId, Clock, ClusterId, MetadataVersion, Timestamp, TopicId, TopicName};
+use thalweg_metadata::mirror::MirrorCommand;
+use thalweg_metadata::shards::FIXED_SETTINGS;
+use thalweg_metadata::{Command, LeadershipId, Response, dry_run};
 use thalweg_partition::replicas::ReplicaManager;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::internal_topics::{DELAYED_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, is_reserved};
+use thalweg_types::limits::PRODUCER_ID_BLOCK;
+use thalweg_types::{BrokerId, Clock, ClusterId, Endpoint, MetadataVersion, Timestamp, TopicId, TopicName};
 use tokio::time::Instant;
 
 /// The only broker of a cluster in memory.
@@ -31,7 +29,7 @@ pub const BROKER_ID: BrokerId = BrokerId(1);
 /// The time at which a cluster in memory starts.
 pub const START_TIME: Timestamp = Timestamp(1_800_000_000_000);
 
-/// Controllers in the process, at the newest feature level. The broker has each change when its call returns.
+/// Controllers in the process. The broker has each change when its call returns.
 /// The internal topics that they create have one partition.
 pub struct MemoryControllers {
     pub(super) metadata: Arc<MetadataStore>,
@@ -42,7 +40,11 @@ pub struct MemoryControllers {
 
 impl MemoryControllers {
     /// Founds a cluster with an active broker.
-    pub(super) fn new(cluster_id: ClusterId, replicas: Option<Arc<ReplicaManager>>) -> MemoryControllers {
+    pub(super) fn new(
+        cluster_id: ClusterId,
+        feature_level: u16,
+        replicas: Option<Arc<ReplicaManager>>,
+    ) -> MemoryControllers {
         let clock = Arc::new(ClusterClock::new(Arc::new(TokioClock { started: Instant::now() })));
         clock.heard(Some(clock.now().as_millis()), Instant::now());
         let controllers =
@@ -62,7 +64,7 @@ impl MemoryControllers {
             requires_access: false,
             kafka_endpoints: Vec::new(),
         };
-        controllers.apply(Command::InitCluster(InitCluster { cluster_id, feature_level: FEATURE_LEVEL }));
+        controllers.apply(Command::InitCluster(InitCluster { cluster_id, feature_level }));
         controllers.apply(Command::BeginLeadership(BeginLeadership { id: LeadershipId(rand::random()) }));
         controllers.apply(Command::RegisterBroker(registration));
         controllers.apply(Command::UnfenceBroker(controllers.broker()));
@@ -111,8 +113,8 @@ impl MemoryControllers {
 }
 
 impl ControllerCalls for MemoryControllers {
-    fn current_version(&self) -> CallFuture<'_, Option<MetadataVersion>> {
-        Box::pin(async move { Ok(Some(self.metadata.snapshot().version())) })
+    fn current_version(&self) -> CallFuture<'_, MetadataVersion> {
+        Box::pin(async move { Ok(self.metadata.snapshot().version()) })
     }
 
     fn is_confirmed(&self) -> bool {

@@ -1,11 +1,12 @@
 //! Logs in memory, for the tests of features. They need no ports, threads or files.
 //!
 //! - [`MemoryLogs`] is for features that only use [`Logs`].
-//! - [`MemoryBroker`] is for features that need a [`LocalBroker`](crate::LocalBroker).
+//! - [`MemoryBroker`] is for features that need a [`LocalBroker`](thalweg_cluster_logs::LocalBroker).
 //! - [`contract`] checks that both behave as `Logs` promises.
 //!
 //! Their clocks begin at [`START_TIME`] and follow tokio's, so tests can pause the time. The functions that
 //! prepare a test panic if they fail.
+#![forbid(unsafe_code)]
 
 pub mod contract;
 mod controllers;
@@ -19,13 +20,13 @@ pub use memory_broker::MemoryBroker;
 pub use memory_logs::MemoryLogs;
 pub use stubs::{client, client_denied, no_hooks};
 
-use crate::logs::{AppendRequest, Logs, NewRecords, PartitionRef, ReadBatches, ReadRequest};
 use bytes::Bytes;
 use std::ops::Range;
-use thalweg_core::batch::{BatchBuilder, BatchIter, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::{Offset, PartitionId, ProducerEpoch, ProducerId, Sequence};
+use thalweg_cluster_logs::logs::{AppendRequest, Logs, NewRecords, PartitionRef, ReadBatches, ReadRequest};
 use thalweg_proto::v1;
+use thalweg_types::batch::{BatchBuilder, BatchIter, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::{Offset, PartitionId, ProducerEpoch, ProducerId, Sequence};
 
 /// More bytes than any test writes.
 const ALL_BYTES: usize = 32 << 20;

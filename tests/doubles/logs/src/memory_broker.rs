@@ -1,21 +1,22 @@
 //! [`MemoryBroker`]: the real partition engine on a disk in memory.
 
 use super::controllers::{BROKER_ID, MemoryControllers, START_TIME, default_config};
-use crate::hooks::WriteHooks;
-use crate::{ClusterLogs, LocalBroker};
 use futures_util::FutureExt;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::metadata::Command;
-use thalweg_core::{ClusterId, TopicId};
+use thalweg_cluster_logs::hooks::WriteHooks;
+use thalweg_cluster_logs::{ClusterLogs, LocalBroker};
+use thalweg_metadata::Command;
+use thalweg_object_store::ObjectStore;
 use thalweg_partition::connections::Connections;
 use thalweg_partition::replicas::ReplicaManager;
-use thalweg_partition::storage::SimStorage;
 use thalweg_partition::tier::{self, BrokerTier, TierContext};
 use thalweg_partition::{CommitMode, Engine, LogManager, LogManagerConfig, recovery, repair, upkeep};
 use thalweg_runtime::{Dialer, Shutdown, Supervisor, blocking};
-use thalweg_tier::ObjectStore;
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::feature_level::FEATURE_LEVEL;
+use thalweg_types::{ClusterId, TopicId};
 use tokio::sync::{Notify, watch};
 
 /// The memory for reads from the object store.
@@ -34,14 +35,24 @@ pub struct MemoryBroker {
 impl MemoryBroker {
     /// Starts a broker without an object store and without retention.
     pub async fn start() -> MemoryBroker {
-        MemoryBroker::new(ClusterId("memory".into()), None)
+        MemoryBroker::start_with_id("memory").await
+    }
+
+    /// Like [`start`](Self::start), for tests with several clusters.
+    pub async fn start_with_id(cluster_id: &str) -> MemoryBroker {
+        MemoryBroker::new(ClusterId(cluster_id.into()), FEATURE_LEVEL, None)
+    }
+
+    /// Like [`start`](Self::start), with another feature level than the newest.
+    pub async fn start_at_level(feature_level: u16) -> MemoryBroker {
+        MemoryBroker::new(ClusterId("memory".into()), feature_level, None)
     }
 
     /// Starts a broker with an object store. Uploads and retention run once per second.
     pub async fn start_with_store(cluster_id: &str, objects: Arc<dyn ObjectStore>) -> MemoryBroker {
         let cluster_id = ClusterId(cluster_id.into());
         let tier = BrokerTier::new(objects, cluster_id.clone(), TIER_MEMORY_BYTES, TIER_INTERVAL);
-        let broker = MemoryBroker::new(cluster_id, Some(tier));
+        let broker = MemoryBroker::new(cluster_id, FEATURE_LEVEL, Some(tier));
         let engine = &broker.local.engine;
         let housekeeping = upkeep::housekeeping(
             Arc::clone(engine.replicas.logs()),
@@ -56,7 +67,7 @@ impl MemoryBroker {
         broker
     }
 
-    fn new(cluster_id: ClusterId, tier: Option<Arc<BrokerTier>>) -> MemoryBroker {
+    fn new(cluster_id: ClusterId, feature_level: u16, tier: Option<Arc<BrokerTier>>) -> MemoryBroker {
         blocking::run_inline_on_this_thread();
         let config = default_config();
         let shutdown = Shutdown::new();
@@ -65,7 +76,8 @@ impl MemoryBroker {
         supervisor.spawn_critical("commits", sync_logs(Arc::clone(&logs), shutdown.clone()));
 
         let replicas = Arc::new(ReplicaManager::new(BROKER_ID, logs).with_tier(tier));
-        let controllers = Arc::new(MemoryControllers::new(cluster_id, Some(Arc::clone(&replicas))));
+        let controllers =
+            Arc::new(MemoryControllers::new(cluster_id, feature_level, Some(Arc::clone(&replicas))));
         let engine = Arc::new(Engine {
             me: BROKER_ID,
             metadata: Arc::clone(&controllers.metadata),

@@ -1,13 +1,13 @@
 //! [`MemoryLog`]: one partition of [`MemoryLogs`](super::MemoryLogs).
 
 use super::ALL_BYTES;
-use crate::logs::{FoundOffset, Isolation, OffsetQuery, ReadBatches};
-use thalweg_core::batch::{BatchHeader, BatchRef, HEADER_LEN};
-use thalweg_core::stored_read::Ends;
-use thalweg_core::transaction::Outcome;
-use thalweg_core::{LeaderEpoch, Offset, ProducerId, Timestamp};
+use thalweg_cluster_logs::logs::{FoundOffset, Isolation, OffsetQuery, ReadBatches};
 use thalweg_partition::errors;
 use thalweg_proto::ApiError;
+use thalweg_types::batch::{BatchHeader, BatchRef, HEADER_LEN};
+use thalweg_types::stored_read::Ends;
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{LeaderEpoch, Offset, ProducerId, Timestamp};
 
 const LEADER_EPOCH: LeaderEpoch = LeaderEpoch(0);
 
@@ -114,7 +114,8 @@ impl MemoryLog {
                 self.timestamps().into_iter().map(|(_, time)| time).max().and_then(first_at)
             }
         };
-        FoundOffset { offset, log_start: Some(self.start), leader_epoch: LEADER_EPOCH }
+        let acknowledged_end = Some(self.ends().high_watermark);
+        FoundOffset { offset, acknowledged_end, log_start: Some(self.start), leader_epoch: LEADER_EPOCH }
     }
 
     /// The offset and the timestamp of each record that is not deleted.

@@ -3,29 +3,30 @@
 use super::controllers::{MemoryControllers, default_config};
 use super::memory_log::MemoryLog;
 use super::transactional_batch;
-use crate::logs::{
-    AppendRequest, FoundOffset, Logs, MAX_PARTITIONS, NewRecords, OffsetsRequest, PartitionRead,
-    PartitionRef, ReadRequest, ReadResponse, ReadSource,
-};
-use crate::produce::fence::refuse_internal;
-use crate::produce::{records, topic_settings};
-use crate::trace::Tracing;
-use crate::{BrokerContext, CallFuture};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
-use thalweg_core::batch::{BatchBuilder, BatchHeader, Header, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::transaction::Outcome;
-use thalweg_core::{ClusterId, ErrorCode, Offset, PartitionId, ProducerId, Timestamp, TopicId};
+use thalweg_cluster_logs::logs::{
+    AppendRequest, FoundOffset, Logs, MAX_PARTITIONS, NewRecords, OffsetsRequest, PartitionRead,
+    PartitionRef, ReadRequest, ReadResponse, ReadSource,
+};
+use thalweg_cluster_logs::trace::Tracing;
+use thalweg_cluster_logs::{BrokerContext, CallFuture};
+use thalweg_cluster_logs::{check_records, refuse_internal};
 use thalweg_partition::append::check_batch;
 use thalweg_partition::errors;
 use thalweg_partition::topic_settings::TopicSettings;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::Shutdown;
 use thalweg_runtime::byte_budget::ByteBudget;
+use thalweg_types::batch::{BatchBuilder, BatchHeader, Header, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::feature_level::FEATURE_LEVEL;
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{ClusterId, ErrorCode, Offset, PartitionId, ProducerId, Timestamp, TopicId};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
@@ -42,9 +43,11 @@ pub struct MemoryLogs {
 impl MemoryLogs {
     /// A cluster without topics.
     pub fn new() -> Arc<MemoryLogs> {
-        let controllers = MemoryControllers::new(ClusterId("memory".into()), None);
+        let controllers = MemoryControllers::new(ClusterId("memory".into()), FEATURE_LEVEL, None);
         let config = default_config();
         let context = BrokerContext {
+            me: config.node_id,
+            problems: Arc::default(),
             answers: ByteBudget::new(config.limits.fetch_answers_bytes),
             config: Arc::new(config),
             metadata: Arc::clone(&controllers.metadata),
@@ -130,7 +133,8 @@ impl MemoryLogs {
         let topic = &request.partition.topic;
         refuse_internal(metadata, topic)?;
         let mut log = self.available(&request.partition)?;
-        let settings = topic_settings(metadata, topic).ok_or_else(|| errors::unknown_topic(topic))?;
+        let settings = metadata.image().topic(topic).map(|topic| TopicSettings::from(&*topic.config));
+        let settings = settings.ok_or_else(|| errors::unknown_topic(topic))?;
         let batches = match request.records {
             NewRecords::Plain(plain) => encode(&plain, &settings, clock.now())?,
             NewRecords::Batch(batch) => vec![batch],
@@ -215,6 +219,10 @@ impl Logs for MemoryLogs {
         })
     }
 
+    fn may_be_set_aside<'a>(&'a self, _: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(async { false })
+    }
+
     fn local_log_start(&self, partition: &PartitionRef) -> Option<Offset> {
         self.available(partition).ok().map(|log| log.ends().log_start_offset)
     }
@@ -235,7 +243,7 @@ fn ends_wait(request: &ReadRequest, response: &ReadResponse) -> bool {
 
 /// Encodes plain records in as many batches as `max.message.bytes` requires.
 fn encode(plain: &[v1::Record], settings: &TopicSettings, now: Timestamp) -> Result<Vec<Bytes>, ApiError> {
-    records::check(plain)?;
+    check_records(plain)?;
     let codec = settings.compression.unwrap_or(Compression::None);
     let mut batches = Vec::new();
     let mut builder = BatchBuilder::new(codec, settings.max_message_bytes);

@@ -1,16 +1,18 @@
 //! Callers and hooks for tests.
 
-use crate::CallFuture;
-use crate::caller::{Access, Caller, Permissions};
-use crate::hooks::{DelayStore, EarlyMarkers, JoinMode, RecordValidator, TransactionHook, WriteHooks};
-use crate::transaction::Transaction;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
-use thalweg_core::access::{Operation, Principal, Reader, Resource, Verdict};
-use thalweg_core::{ErrorCode, ProducerId};
+use thalweg_cluster_logs::CallFuture;
+use thalweg_cluster_logs::caller::{Access, Caller, Permissions};
+use thalweg_cluster_logs::hooks::{
+    DelayStore, EarlyMarkers, JoinMode, RecordValidator, TransactionHook, WriteHooks,
+};
+use thalweg_cluster_logs::transaction::Transaction;
 use thalweg_proto::internal::v1::{JoinTransactionReply, LeaderMarkers, StoreDelayedRequest};
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::{Operation, Principal, Reader, Resource, Verdict};
+use thalweg_types::{ErrorCode, ProducerId};
 use tokio::time::Instant;
 
 /// A client without a deadline that may do everything.

@@ -1,14 +1,13 @@
 //! A store in memory for tests and simulations. Its disk survives the node, and a test can simulate a power
 //! failure at any step.
+#![forbid(unsafe_code)]
 
-use super::{Identity, LogEntry, RaftStore, Snapshot, Summary, WriteBatch};
-use crate::error::StoreError;
-use crate::store::HardState;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use thalweg_core::ClusterId;
+use thalweg_raft::{HardState, Identity, LogEntry, RaftStore, Snapshot, StoreError, Summary, WriteBatch};
+use thalweg_types::ClusterId;
 
 /// A step of a write at which a test can simulate a power failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +50,12 @@ struct Disk {
 pub struct MemDisk(Arc<Mutex<Disk>>);
 
 impl MemDisk {
+    /// Returns a function that opens the store on this disk.
+    pub fn opener(&self) -> impl Fn(Identity) -> Result<Box<dyn RaftStore>, StoreError> + use<> {
+        let disk = self.clone();
+        move |identity| Ok(Box::new(MemStore::open(&disk, identity)?))
+    }
+
     /// An empty disk.
     pub fn new() -> MemDisk {
         MemDisk::default()

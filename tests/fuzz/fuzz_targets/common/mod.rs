@@ -1,8 +1,9 @@
 //! Code that the fuzz targets of the log share.
 
 use std::sync::Arc;
-use thalweg_core::{BrokerId, ClusterId, PartitionId, Timestamp, TopicId, TopicName, TopicPartition};
-use thalweg_log::storage::{SimStorage, Storage};
+use thalweg_types::{BrokerId, ClusterId, PartitionId, Timestamp, TopicId, TopicName, TopicPartition};
+use thalweg_sim_disk::SimStorage;
+use thalweg_log::storage::Storage;
 use thalweg_log::{CommitMode, Log, LogConfig, LogManager, LogManagerConfig};
 
 /// Opens the log `t-0` in `/data`. Creates it if it is missing.

@@ -13,8 +13,8 @@ use crate::run_state::{Phase, RunState, Topic};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
-use thalweg_core::queue::settings;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::queue::settings;
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::sleep;
 

@@ -9,8 +9,8 @@ use crate::workload::queue::read_topic;
 use crate::workload::{connect, decode, delays, schemas, transactions};
 use std::collections::{BTreeMap, BTreeSet};
 use thalweg_client::Admin;
-use thalweg_core::ErrorCode;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
 use tokio::time::sleep;
 
 /// Names a restore point.

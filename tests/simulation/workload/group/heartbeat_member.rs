@@ -14,10 +14,9 @@ use calls::Done;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use thalweg_client::{Chunk, PartitionReader, ReaderConfig, Start, proto};
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::member::{Event, Membership, Timeouts};
-use thalweg_core::group::{InstanceId, MemberId, Subscription};
-use thalweg_core::{Offset, PartitionId, TopicName};
+use thalweg_types::group::member::{Event, Membership, Timeouts};
+use thalweg_types::group::{InstanceId, MemberId, Subscription};
+use thalweg_types::{Offset, PartitionId, TopicIdPartition, TopicName};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -248,7 +247,7 @@ impl<'a> Member<'a> {
             Done::Answered(number, outcome) => {
                 if let Err(refusal) = &outcome {
                     self.slot.say(&self.id, "a heartbeat was not answered", &refusal.message);
-                    if refusal.code.retriable() != thalweg_core::Retriable::No {
+                    if refusal.code.retriable() != thalweg_types::Retriable::No {
                         self.slot.api.turn();
                     }
                 }

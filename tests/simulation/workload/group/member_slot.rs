@@ -9,8 +9,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 use thalweg_client::{Client, proto};
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::{PartitionId, TopicId};
+use thalweg_types::{PartitionId, TopicId, TopicIdPartition};
 use tokio::time::sleep;
 
 /// `session.timeout.ms` of every member.

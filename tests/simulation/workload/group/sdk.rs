@@ -12,7 +12,7 @@ use std::time::Duration;
 use thalweg_client::{
     Consumer, ConsumerConfig, ConsumerRecord, OffsetAndMetadata, OffsetReset, Rebalance, RebalanceListener,
 };
-use thalweg_core::{Offset, PartitionId, TopicName, TopicPartition};
+use thalweg_types::{Offset, PartitionId, TopicName, TopicPartition};
 use tokio::time::{Instant, sleep, timeout};
 
 /// Time limit of one poll.

@@ -9,7 +9,7 @@ use crate::run_state::{Phase, number};
 use crate::workload::api::deadline;
 use std::time::Duration;
 use thalweg_client::proto;
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 use tokio::time::{Instant, sleep};
 
 /// Time limit of one poll.

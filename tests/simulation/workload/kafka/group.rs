@@ -8,7 +8,7 @@ use kafka_wire::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_wire::{ConsumerGroupHeartbeatRequest, LeaveGroupRequest, MetadataRequest, OffsetFetchRequest};
 use std::rc::Rc;
 use std::time::Duration;
-use thalweg_core::group::classic::{ConsumerAssignment, ConsumerSubscription};
+use thalweg_group_rules::classic::{ConsumerAssignment, ConsumerSubscription};
 use thalweg_tests::kafka::{self, code};
 use thalweg_tests::kafka_message;
 use tokio::time::{Instant, sleep, timeout};

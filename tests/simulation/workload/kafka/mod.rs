@@ -20,11 +20,11 @@ use kafka_wire_core::{KafkaDecode, KafkaEncode};
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
-use thalweg_core::batch::{BatchBuilder, BatchIter, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::{ProducerEpoch, ProducerId, Sequence, Timestamp};
 use thalweg_tests::kafka::{self, KafkaConnection, code};
 use thalweg_tests::kafka_message;
+use thalweg_types::batch::{BatchBuilder, BatchIter, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::{ProducerEpoch, ProducerId, Sequence, Timestamp};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -312,8 +312,8 @@ fn visible(data: &PartitionData, position: &mut i64) -> Vec<(i64, Value)> {
             aborting.extend(listed.pop_front().map(|next| next.producer_id));
         }
         if header.attributes.is_control() {
-            let marker = thalweg_core::transaction::EndMarker::decode(&batch);
-            if marker.is_ok_and(|marker| marker.outcome == thalweg_core::transaction::Outcome::Abort) {
+            let marker = thalweg_types::transaction::EndMarker::decode(&batch);
+            if marker.is_ok_and(|marker| marker.outcome == thalweg_types::transaction::Outcome::Abort) {
                 aborting.remove(&header.producer_id.get());
             }
         } else if !(header.attributes.is_transactional() && aborting.contains(&header.producer_id.get())) {

@@ -27,7 +27,7 @@ pub const SETTINGS: [(&str, &str); 4] = [
 const WITHOUT_WORKERS: Duration = Duration::from_secs(20);
 
 pub(super) fn plan() -> QueuePlan {
-    QueuePlan { name: QUEUE, is_ordered: false, topics: vec![TOPIC.name.to_owned()] }
+    QueuePlan { name: QUEUE, is_ordered: false, topics: vec![TOPIC.name.to_owned()], selection: Vec::new() }
 }
 
 /// Starts the producer and the worker.

@@ -1,5 +1,6 @@
 //! Queues. One reads the topics of the other clients, also those with transactions and those that lose records. One
-//! keeps the order of keys, in a plain topic and in one that is compacted and trimmed.
+//! keeps the order of keys, in a plain topic and in one that is compacted and trimmed. Both have priorities and
+//! fairness, and the second has a filter.
 
 pub mod held;
 mod workers;
@@ -12,7 +13,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use thalweg_client::proto;
 use thalweg_client::proto::produce_request::Payload;
-use thalweg_core::queue::{DEAD_LETTER_HEADER, settings};
+use thalweg_types::queue::{DEAD_LETTER_HEADER, settings};
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
@@ -23,6 +24,8 @@ pub const COMPACTED: Topic = Topic { name: "compacted", partitions: 1, min_insyn
 /// The dead letters of both queues.
 const DEAD: Topic = Topic { name: "dead-letters", partitions: 2, min_insync: 2 };
 const KEYS: u64 = 12;
+/// The header of the records that the filter skips.
+const SKIP_HEADER: &str = "skip";
 const RETRY: Duration = Duration::from_millis(300);
 
 /// A queue of the simulation.
@@ -31,6 +34,8 @@ struct QueuePlan {
     name: &'static str,
     is_ordered: bool,
     topics: Vec<String>,
+    /// The settings that select and order its records.
+    selection: Vec<(&'static str, String)>,
 }
 
 /// Which topics a run has besides the usual ones.
@@ -55,11 +60,20 @@ fn plans(run_state: &RunState, extras: Extras) -> [QueuePlan; 2] {
             name: "shared",
             is_ordered: false,
             topics: usual.chain(lossy_topics(run_state, extras)).collect(),
+            selection: vec![
+                (settings::PRIORITY, TOPICS[0].name.to_owned()),
+                (settings::FAIR_BY, "key".to_owned()),
+            ],
         },
         QueuePlan {
             name: "by-key",
             is_ordered: true,
             topics: [KEYED, COMPACTED].map(|topic| topic.name.to_owned()).into(),
+            selection: vec![
+                (settings::FILTER, format!("NOT header.{SKIP_HEADER}=yes")),
+                (settings::PRIORITY, format!("{}:3,{}:1", KEYED.name, COMPACTED.name)),
+                (settings::FAIR_BY, "header.tenant".to_owned()),
+            ],
         },
     ]
 }
@@ -73,7 +87,7 @@ pub async fn create(run_state: &RunState, bootstrap: &[String], extras: Extras) 
         }
     }
     for plan in plans(run_state, extras).into_iter().chain([held::plan()]) {
-        let set = [
+        let mut set = vec![
             (settings::LOCK_DURATION, "6s"),
             (settings::JOB_TIMEOUT, "15s"),
             (settings::MAX_DELIVERIES, "4"),
@@ -81,7 +95,8 @@ pub async fn create(run_state: &RunState, bootstrap: &[String], extras: Extras) 
             (settings::DEAD_LETTER_TOPIC, DEAD.name),
             (settings::ORDER_BY_KEY, if plan.is_ordered { "true" } else { "false" }),
         ];
-        while client.admin().configure_queue(plan.name, set, &[]).await.is_err() {
+        set.extend(plan.selection.iter().map(|(name, value)| (*name, value.as_str())));
+        while client.admin().configure_queue(plan.name, set.clone(), &[]).await.is_err() {
             sleep(RETRY).await;
         }
     }
@@ -134,10 +149,17 @@ async fn produce(run_state: Rc<RunState>, bootstrap: Vec<String>) {
     let api = Api::new(&bootstrap, 0);
     while run_state.phase() < Phase::Finish {
         let (topic, count) = (*dice.pick(&[KEYED, COMPACTED]), dice.between(1, 5));
-        let record = |_| proto::Record {
-            key: Some(vec![dice.below(KEYS) as u8].into()),
-            value: Some(encode(run_state.value(), 60).into()),
-            ..Default::default()
+        let record = |_| {
+            let key = vec![dice.below(KEYS) as u8];
+            // The records of one key have several tenants.
+            let value = run_state.value();
+            let mut headers = vec![proto::Header::new(b"tenant", Some((value.0 % 3).to_string().into()))];
+            if value.0.is_multiple_of(5) {
+                headers.push(proto::Header::new(SKIP_HEADER.as_bytes(), Some("yes".into())));
+                run_state.queues.borrow_mut().skipped_values.insert(value);
+            }
+            let value = Some(encode(value, 60).into());
+            proto::Record { key: Some(key.into()), value, headers, ..Default::default() }
         };
         let records = Payload::Records(proto::RecordSet { records: (0..count).map(record).collect() });
         let request = proto::ProduceRequest {

@@ -14,8 +14,8 @@ use std::rc::Rc;
 use std::time::Duration;
 use thalweg_client::proto::{self, Outcome};
 use thalweg_client::{Job, JobError, WorkerConfig};
-use thalweg_core::batch::BatchIter;
 use thalweg_tests::kafka_message;
+use thalweg_types::batch::BatchIter;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 /// How long a worker exists.

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 use thalweg_client::proto::{self, TransactionOutcome};
-use thalweg_core::{ErrorCode, Retriable};
+use thalweg_types::{ErrorCode, Retriable};
 use tokio::time::{Instant, sleep};
 
 /// How long a member exists.

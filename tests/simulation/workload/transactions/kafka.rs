@@ -8,10 +8,10 @@ use kafka_wire::RequestResponsePair;
 use kafka_wire_core::{KafkaDecode, KafkaEncode};
 use std::rc::Rc;
 use thalweg_client::proto;
-use thalweg_core::batch::{BatchBuilder, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::{ErrorCode, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use thalweg_tests::kafka::{self, code, codes};
+use thalweg_types::batch::{BatchBuilder, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::{ErrorCode, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use tokio::time::{Instant, sleep};
 
 /// The codes after which a client repeats its request.

@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 use thalweg_client::proto;
-use thalweg_core::{ErrorCode, Retriable};
 use thalweg_proto::ApiError;
+use thalweg_types::{ErrorCode, Retriable};
 use tokio::time::{Instant, sleep};
 
 /// How long a call is repeated.

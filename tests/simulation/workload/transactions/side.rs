@@ -12,7 +12,7 @@ use crate::workload::{admin, connect};
 use std::rc::Rc;
 use std::time::Duration;
 use thalweg_client::Client;
-use thalweg_core::{ErrorCode, TopicId};
+use thalweg_types::{ErrorCode, TopicId};
 use tokio::time::{sleep, timeout};
 
 /// How long the topic exists.

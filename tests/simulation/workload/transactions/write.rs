@@ -12,7 +12,7 @@ use crate::workload::connect;
 use std::rc::Rc;
 use std::time::Duration;
 use thalweg_client::proto::TransactionOutcome;
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 use tokio::time::{Instant, sleep};
 
 /// Number of transactional ids.

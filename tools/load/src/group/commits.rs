@@ -1,16 +1,18 @@
-//! `bench group commits`: measures offset commits of one partition each, from many concurrent callers.
+//! `thalweg-load group commits`: measures offset commits of one partition each, from many concurrent callers.
 
-use super::super::report::{CpuMeter, Report};
-use super::super::unary::{Call, call_all, empty_calls};
-use super::super::{BenchTopic, Until};
 use super::subscribed_member::Member;
 use super::{Stub, connection, delete_groups, group_name, stubs};
+use crate::args::CommitsBench;
+use crate::detailed_report::DetailedReport;
+use crate::unary::{Call, call_all, empty_calls};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use thalweg_cli_args::bench::CommitsBench;
+use thalweg_cli_args::bench::Until;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::Global;
+use thalweg_cli_records::bench::BenchTopic;
+use thalweg_cli_records::bench::report::{CpuMeter, Report};
 use thalweg_client::{Client, proto};
 use tokio::sync::{Mutex, watch};
 use tonic::Status;
@@ -19,7 +21,7 @@ use tonic::Status;
 const WARM_UP: Duration = Duration::from_secs(1);
 
 /// Runs the benchmark.
-pub async fn run(global: &Global, client: &Client, args: &CommitsBench) -> Result<Report, CliError> {
+pub async fn run(global: &Global, client: &Client, args: &CommitsBench) -> Result<DetailedReport, CliError> {
     if args.callers == 0 || args.callers > 4096 {
         return Err(CliError::usage("--callers must be between 1 and 4096"));
     }
@@ -34,7 +36,7 @@ async fn measure(
     client: &Client,
     args: &CommitsBench,
     topic: &BenchTopic,
-) -> Result<Report, CliError> {
+) -> Result<DetailedReport, CliError> {
     let until = args.common.until()?;
     let empty_rate = empty_calls(&connection(global, &global.bootstrap[0])?, args.callers, until).await?;
     let admin = client.admin();
@@ -95,24 +97,25 @@ async fn measure(
     }
     delete_groups(&admin, &groups).await?;
     let rate = commits as f64 / usage.seconds;
-    Ok(Report {
+    let report = Report {
         case: "commits",
         records: commits,
         bytes: 0,
         usage,
         latency: samples.percentiles(),
         end_to_end: None,
-        more: vec![
-            ("callers", args.callers as f64),
-            ("groups", groups.len() as f64),
-            ("commits_per_second", rate),
-            ("empty_calls_per_second", empty_rate),
-            ("ratio_to_empty_calls", rate / empty_rate),
-        ],
-    })
+    };
+    let details = vec![
+        ("callers", args.callers as f64),
+        ("groups", groups.len() as f64),
+        ("commits_per_second", rate),
+        ("empty_calls_per_second", empty_rate),
+        ("ratio_to_empty_calls", rate / empty_rate),
+    ];
+    Ok(DetailedReport { report, details })
 }
 
-/// A unary commit of one caller.
+/// A unary commit of one caller. The offset is always 0, because the topic is empty. Each commit is written.
 struct Commit {
     stub: Stub,
     request: proto::CommitOffsetsRequest,
@@ -120,11 +123,8 @@ struct Commit {
 
 impl Call for Commit {
     async fn call(&mut self) -> Result<(), Status> {
-        if let Some(offset) = self.request.offsets.first_mut() {
-            offset.offset += 1;
-        }
-        let answer = self.stub.commit_offsets(self.request.clone()).await?.into_inner();
-        match answer.results.into_iter().find_map(|result| result.error) {
+        let response = self.stub.commit_offsets(self.request.clone()).await?.into_inner();
+        match response.results.into_iter().find_map(|result| result.error) {
             None => Ok(()),
             Some(error) => Err(Status::failed_precondition(error.message)),
         }

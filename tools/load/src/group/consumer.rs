@@ -1,38 +1,34 @@
-//! `bench group consumer`: measures one consumer of the SDK, and compares it with `bench fetch`.
+//! `thalweg-load group consumer`: measures one consumer of the SDK, and compares it with `thalweg bench fetch`.
 
-use super::super::report::{CpuMeter, Report, Samples};
-use super::super::{BenchTopic, Until, fetch};
-use super::{delete_groups, group_name};
+use super::{default_fetch, delete_groups, group_name};
+use crate::args::ConsumerBench;
+use crate::detailed_report::DetailedReport;
 use std::time::{Duration, Instant};
-use thalweg_cli_args::bench::{ConsumerBench, FetchBench};
-use thalweg_cli_args::records::IsolationArg;
+use thalweg_cli_args::bench::Until;
 use thalweg_cli_common::error::CliError;
-use thalweg_client::{Acks, Client, Consumer, ConsumerConfig, OffsetReset, Start};
-use thalweg_core::batch::BatchIter;
-use thalweg_core::compression::Compression;
+use thalweg_cli_records::bench::report::{CpuMeter, Report, Samples};
+use thalweg_cli_records::bench::{BenchTopic, fetch};
+use thalweg_client::{Client, Consumer, ConsumerConfig, OffsetReset, Start};
+use thalweg_types::batch::BatchIter;
 
 /// Maximum time without data.
 const STALL: Duration = Duration::from_secs(30);
 
 /// Runs the benchmark on a new topic, or on the topic of `--topic`.
-pub async fn run(client: &Client, args: &ConsumerBench) -> Result<Report, CliError> {
+pub async fn run(client: &Client, args: &ConsumerBench) -> Result<DetailedReport, CliError> {
     let topic = BenchTopic::open(client, &args.common).await?;
     let report = measure(client, args, &topic).await;
     topic.close().await?;
     report
 }
 
-async fn measure(client: &Client, args: &ConsumerBench, topic: &BenchTopic) -> Result<Report, CliError> {
-    let available = fetch::filled(client, &args.common, topic).await?;
-    let bare = FetchBench {
-        common: args.common.clone(),
-        acks: Acks::Leader,
-        rate: None,
-        compression: Compression::None,
-        decode: false,
-        skip_crc: false,
-        isolation: IsolationArg::ReadUncommitted,
-    };
+async fn measure(
+    client: &Client,
+    args: &ConsumerBench,
+    topic: &BenchTopic,
+) -> Result<DetailedReport, CliError> {
+    let bare = default_fetch(&args.common);
+    let available = fetch::fill_if_empty(client, &bare, topic).await?;
     // Run this twice: the first run loads the pages into the page cache.
     fetch::measure(client, &bare, topic).await?;
     let bare = fetch::measure(client, &bare, topic).await?;
@@ -75,22 +71,14 @@ async fn measure(client: &Client, args: &ConsumerBench, topic: &BenchTopic) -> R
     let usage = meter.stop().await?;
     consumer.close().await.map_err(CliError::failed)?;
     delete_groups(&admin, &[group]).await?;
-    let mut report = Report {
-        case: "fetch",
-        records,
-        bytes,
-        usage,
-        latency: samples.percentiles(),
-        end_to_end: None,
-        more: Vec::new(),
-    };
-    report.more = vec![
+    let report =
+        Report { case: "consumer", records, bytes, usage, latency: samples.percentiles(), end_to_end: None };
+    let details = vec![
         ("first_chunk_after_seconds", joined.as_secs_f64()),
         ("bare_fetch_mb_per_second", bare.mb_per_second()),
         ("ratio_to_fetch", report.mb_per_second() / bare.mb_per_second()),
     ];
-    report.case = "consumer";
-    Ok(report)
+    Ok(DetailedReport { report, details })
 }
 
 /// Reads the next chunk. Returns its number of records and bytes.

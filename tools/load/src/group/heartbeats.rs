@@ -1,16 +1,17 @@
-//! `bench group heartbeats`: measures the load of many idle members.
+//! `thalweg-load group heartbeats`: measures the load of many idle members.
 
-use super::super::report::{CpuMeter, Report, Samples};
 use super::member::Member;
 use super::servers::ProcessMeter;
 use super::{create_topic, delete_groups, group_name, stubs};
+use crate::args::HeartbeatsBench;
+use crate::detailed_report::DetailedReport;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use thalweg_cli_args::bench::HeartbeatsBench;
 use thalweg_cli_common::connect::refused;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::Global;
+use thalweg_cli_records::bench::report::{CpuMeter, Report, Samples};
 use thalweg_client::Client;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -31,7 +32,11 @@ struct Shared {
 }
 
 /// Runs the benchmark.
-pub async fn run(global: &Global, client: &Client, args: &HeartbeatsBench) -> Result<Report, CliError> {
+pub async fn run(
+    global: &Global,
+    client: &Client,
+    args: &HeartbeatsBench,
+) -> Result<DetailedReport, CliError> {
     let topic = create_topic(client, args.partitions, args.replication_factor).await?;
     let report = measure(global, client, args, &topic).await;
     client.admin().delete_and_purge_topic(&topic).await.map_err(|error| refused(error, Some(&topic)))?;
@@ -43,7 +48,7 @@ async fn measure(
     client: &Client,
     args: &HeartbeatsBench,
     topic: &str,
-) -> Result<Report, CliError> {
+) -> Result<DetailedReport, CliError> {
     let admin = client.admin();
     let stubs = stubs(global, client, args.members)?;
     let name = group_name(client, "heartbeats").await?;
@@ -89,7 +94,7 @@ async fn measure(
         ended.map_err(|died| CliError::failed(format_args!("a member panicked: {died}")))??;
     }
     delete_groups(&admin, &groups).await?;
-    let mut more = vec![
+    let mut details = vec![
         ("members", args.members as f64),
         ("groups", args.groups as f64),
         ("all_joined_after_seconds", joined.as_secs_f64()),
@@ -97,18 +102,18 @@ async fn measure(
         ("broker_cores", usage.server / usage.seconds),
     ];
     if let Some(used) = used {
-        more.push(("coordinator_cores", used.cores));
-        more.push(("coordinator_resident_mb", used.resident_bytes as f64 / 1e6));
+        details.push(("coordinator_cores", used.cores));
+        details.push(("coordinator_resident_mb", used.resident_bytes as f64 / 1e6));
     }
-    Ok(Report {
+    let report = Report {
         case: "heartbeats",
         records: 0,
         bytes: 0,
         usage,
         latency: Samples::default().percentiles(),
         end_to_end: None,
-        more,
-    })
+    };
+    Ok(DetailedReport { report, details })
 }
 
 async fn run_member(mut member: Member, shared: Arc<Shared>) -> Result<(), CliError> {

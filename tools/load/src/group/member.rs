@@ -27,7 +27,7 @@ pub struct Member {
     changed: bool,
 }
 
-/// Changes of the assignment in one answer.
+/// Changes of the assignment in one response.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct AssignmentChange {
     /// Partitions that the member has gained.
@@ -51,14 +51,14 @@ impl Member {
         }
     }
 
-    /// Sends a heartbeat. The server answers after `hold` at the latest. Retries while the coordinator is
+    /// Sends a heartbeat. The server responds after `hold` at the latest. Retries while the coordinator is
     /// unavailable.
     pub async fn heartbeat(&mut self, hold: Duration) -> Result<AssignmentChange, CliError> {
         let begun = tokio::time::Instant::now();
         loop {
             let request = self.request(hold);
             match self.stub.heartbeat(request).await {
-                Ok(answer) => return Ok(self.take(answer.into_inner())),
+                Ok(response) => return Ok(self.take(response.into_inner())),
                 Err(status) if is_retriable(&status) && begun.elapsed() < RETRY_TIMEOUT => {
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
@@ -92,10 +92,10 @@ impl Member {
         }
     }
 
-    fn take(&mut self, answer: proto::HeartbeatResponse) -> AssignmentChange {
-        self.epoch = answer.member_epoch;
+    fn take(&mut self, response: proto::HeartbeatResponse) -> AssignmentChange {
+        self.epoch = response.member_epoch;
         self.changed = false;
-        let Some(assignment) = answer.assignment else { return AssignmentChange::default() };
+        let Some(assignment) = response.assignment else { return AssignmentChange::default() };
         let (before, after) = (numbers(&self.has), numbers(&assignment.topics));
         self.has = assignment.topics;
         // The next heartbeat must report the new assignment.

@@ -1,16 +1,17 @@
-//! `bench group members`: many members join one group; then some leave one after the other.
+//! `thalweg-load group members`: many members join one group; then some leave one after the other.
 
-use super::super::report::{CpuMeter, Report, Samples};
 use super::member::{AssignmentChange, Member};
 use super::{create_topic, delete_groups, group_name, stubs};
+use crate::args::MembersBench;
+use crate::detailed_report::DetailedReport;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use thalweg_cli_args::bench::MembersBench;
 use thalweg_cli_common::connect::refused;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::Global;
+use thalweg_cli_records::bench::report::{CpuMeter, Report, Samples};
 use thalweg_client::{Admin, Client, proto};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -42,7 +43,7 @@ fn with_ownership<T>(ownership: &Shared, at: impl FnOnce(&mut Ownership) -> T) -
 }
 
 /// Runs the benchmark.
-pub async fn run(global: &Global, client: &Client, args: &MembersBench) -> Result<Report, CliError> {
+pub async fn run(global: &Global, client: &Client, args: &MembersBench) -> Result<DetailedReport, CliError> {
     let topic = create_topic(client, args.partitions, args.replication_factor).await?;
     let report = measure(global, client, args, &topic).await;
     client.admin().delete_and_purge_topic(&topic).await.map_err(|error| refused(error, Some(&topic)))?;
@@ -54,7 +55,7 @@ async fn measure(
     client: &Client,
     args: &MembersBench,
     topic: &str,
-) -> Result<Report, CliError> {
+) -> Result<DetailedReport, CliError> {
     let admin = client.admin();
     let stubs = stubs(global, client, args.members)?;
     let (group, ownership) = (group_name(client, "members").await?, Shared::default());
@@ -114,23 +115,24 @@ async fn measure(
         }
     }
     delete_groups(&admin, &[group]).await?;
-    Ok(Report {
+    let report = Report {
         case: "members",
         records: 0,
         bytes: 0,
         usage,
         latency: samples.percentiles(),
         end_to_end: None,
-        more: vec![
-            ("members", args.members as f64),
-            ("partitions", f64::from(args.partitions)),
-            ("all_joined_after_ms", last_join.saturating_duration_since(begun).as_secs_f64() * 1e3),
-            ("stable_after_last_join_ms", stable.as_secs_f64() * 1e3),
-            ("partitions_of_others_that_paused", disturbed as f64),
-            ("fewest_partitions_of_a_member_with_any", spread.0 as f64),
-            ("most_partitions_of_a_member", spread.1 as f64),
-        ],
-    })
+    };
+    let details = vec![
+        ("members", args.members as f64),
+        ("partitions", f64::from(args.partitions)),
+        ("all_joined_after_ms", last_join.saturating_duration_since(begun).as_secs_f64() * 1e3),
+        ("stable_after_last_join_ms", stable.as_secs_f64() * 1e3),
+        ("partitions_of_others_that_paused", disturbed as f64),
+        ("fewest_partitions_of_a_member_with_any", spread.0 as f64),
+        ("most_partitions_of_a_member", spread.1 as f64),
+    ];
+    Ok(DetailedReport { report, details })
 }
 
 /// Runs a member: it follows its assignment until it must leave.

@@ -1,4 +1,4 @@
-//! `thalweg bench group`: benchmarks of consumer groups.
+//! `thalweg-load group`: benchmarks of consumer groups.
 
 mod commits;
 mod consumer;
@@ -9,21 +9,25 @@ mod queue;
 mod servers;
 mod subscribe;
 mod subscribed_member;
+mod tail;
 
-use super::credential::{Authenticated, authenticated};
-use super::require_temporary;
-use thalweg_cli_args::bench::GroupBench;
+use crate::args::GroupBench;
+use crate::credential::{Authenticated, authenticated};
+use thalweg_cli_args::bench::{Common, FetchBench};
+use thalweg_cli_args::records::IsolationArg;
 use thalweg_cli_common::connect::{connect, refused};
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::Global;
+use thalweg_cli_records::bench::require_temporary;
 use thalweg_client::proto::group_service_client::GroupServiceClient;
-use thalweg_client::{Admin, Client};
-use thalweg_core::access::{Operation, Resource};
+use thalweg_client::{Acks, Admin, Client};
 use thalweg_runtime::Dialer;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::compression::Compression;
 use tonic::transport::Channel;
 
-/// Maximum size of an answer, in bytes.
-const MAX_ANSWER: usize = 64 << 20;
+/// Maximum size of a response, in bytes.
+const MAX_RESPONSE: usize = 64 << 20;
 /// Maximum number of members per connection. A server allows 256 concurrent calls per connection, and each
 /// waiting member holds one.
 const MEMBERS_OF_A_CONNECTION: usize = 200;
@@ -41,6 +45,7 @@ pub async fn run(global: &Global, args: &GroupBench) -> Result<(), CliError> {
         GroupBench::Subscribe(args) => subscribe::run(global, &client, args).await?,
         GroupBench::Consumer(args) => consumer::run(&client, args).await?,
         GroupBench::Queue(args) => queue::run(&client, args).await?,
+        GroupBench::Tail(args) => tail::run(global, &client, args).await?,
     };
     report.print(global)
 }
@@ -50,7 +55,7 @@ fn stubs(global: &Global, client: &Client, members: usize) -> Result<Vec<Stub>, 
     let connections = members.div_ceil(MEMBERS_OF_A_CONNECTION).max(1);
     let endpoints = global.bootstrap.iter().cycle().take(connections);
     let stub = |channel| {
-        GroupServiceClient::new(authenticated(channel, client)).max_decoding_message_size(MAX_ANSWER)
+        GroupServiceClient::new(authenticated(channel, client)).max_decoding_message_size(MAX_RESPONSE)
     };
     endpoints.map(|endpoint| connection(global, endpoint).map(stub)).collect()
 }
@@ -92,4 +97,17 @@ async fn create_topic(client: &Client, partitions: i32, replication_factor: i32)
     };
     client.admin().create_topic(topic).await.map_err(|error| refused(error, Some(&name)))?;
     Ok(name)
+}
+
+/// The arguments of `thalweg bench fetch` with its default flags.
+fn default_fetch(common: &Common) -> FetchBench {
+    FetchBench {
+        common: common.clone(),
+        acks: Acks::Leader,
+        rate: None,
+        compression: Compression::None,
+        decode: false,
+        skip_crc: false,
+        isolation: IsolationArg::ReadUncommitted,
+    }
 }

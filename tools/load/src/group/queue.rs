@@ -1,20 +1,22 @@
-//! `bench group queue`: measures the SDK's workers, and compares them with a consumer of a group.
+//! `thalweg-load group queue`: measures the SDK's workers, and compares them with a consumer of a group.
 
-use super::super::report::{CpuMeter, Report, Samples, Usage};
-use super::super::{BenchTopic, fetch, require_temporary};
-use super::{delete_groups, unique_name};
+use super::{default_fetch, delete_groups, unique_name};
+use crate::args::ConsumerBench;
+use crate::detailed_report::DetailedReport;
 use futures_util::future::try_join_all;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use std::future::ready;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
-use thalweg_cli_args::bench::{Common, ConsumerBench};
+use thalweg_cli_args::bench::Common;
 use thalweg_cli_common::error::CliError;
+use thalweg_cli_records::bench::report::{CpuMeter, Report, Samples, Usage};
+use thalweg_cli_records::bench::{BenchTopic, fetch, require_temporary};
 use thalweg_client::{
     Client, Consumer, ConsumerConfig, JobError, OffsetReset, ProducerConfig, ProducerRecord, WorkerConfig,
 };
-use thalweg_core::access::{Operation, Resource};
+use thalweg_types::access::{Operation, Resource};
 use tokio::sync::mpsc;
 
 /// The records of a new topic if the command does not say.
@@ -25,7 +27,7 @@ const CONCURRENCY: usize = 2_000;
 const SLOW_WORKERS: (u64, Duration) = (200, Duration::from_millis(100));
 
 /// Runs the benchmark on a new topic.
-pub async fn run(client: &Client, args: &ConsumerBench) -> Result<Report, CliError> {
+pub async fn run(client: &Client, args: &ConsumerBench) -> Result<DetailedReport, CliError> {
     if args.common.topic.is_some() || args.common.seconds.is_some() {
         return Err(CliError::usage("this benchmark writes to its own topic; set its size with --records"));
     }
@@ -46,8 +48,8 @@ async fn measure(
     common: &Common,
     topic: &BenchTopic,
     [group, queue, retries, slow]: &[String; 4],
-) -> Result<Report, CliError> {
-    let records = fetch::filled(client, common, topic).await?;
+) -> Result<DetailedReport, CliError> {
+    let records = fetch::fill_if_empty(client, &default_fetch(common), topic).await?;
     let worker = |queue: &String| WorkerConfig::new(queue, [&topic.name]);
     let mut config = ConsumerConfig::new(group);
     config.offset_reset = OffsetReset::Earliest;
@@ -77,21 +79,15 @@ async fn measure(
     let ((), to_worker) = tokio::try_join!(working, latency(client, common, topic, samples, next))?;
 
     let bytes = records * common.record_size as u64;
-    let more = vec![
+    let details = vec![
         ("consumer_records_per_second", of_group),
         ("records_per_second_beside_retries", beside_retries),
         ("slow_workers_busy_percent", 100.0 * busy),
         ("consumer_end_to_end_p99_us", to_group.percentiles().map_or(f64::NAN, |all| all.p99)),
     ];
-    Ok(Report {
-        case: "queue",
-        records,
-        bytes,
-        usage,
-        latency: None,
-        end_to_end: to_worker.percentiles(),
-        more,
-    })
+    let report =
+        Report { case: "queue", records, bytes, usage, latency: None, end_to_end: to_worker.percentiles() };
+    Ok(DetailedReport { report, details })
 }
 
 /// Takes each record from a consumer, as a worker gets them. Returns the records per second, without the join.

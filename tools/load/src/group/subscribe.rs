@@ -1,13 +1,15 @@
-//! `bench group subscribe`: measures one member that reads decoded records on a Subscribe stream.
+//! `thalweg-load group subscribe`: measures one member that reads decoded records on a Subscribe stream.
 
-use super::super::fetch;
-use super::super::report::{CpuMeter, Report};
-use super::super::{BenchTopic, Until};
-use super::{delete_groups, group_name, stubs};
+use super::{default_fetch, delete_groups, group_name, stubs};
+use crate::args::SubscribeBench;
+use crate::detailed_report::DetailedReport;
 use std::time::{Duration, Instant};
-use thalweg_cli_args::bench::SubscribeBench;
+use thalweg_cli_args::bench::Until;
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::Global;
+use thalweg_cli_records::bench::BenchTopic;
+use thalweg_cli_records::bench::fetch;
+use thalweg_cli_records::bench::report::{CpuMeter, Report};
 use thalweg_client::proto::partition_data::Data;
 use thalweg_client::proto::subscribe_request::Command;
 use thalweg_client::proto::subscribe_response::Event;
@@ -20,7 +22,11 @@ const STALL: Duration = Duration::from_secs(30);
 const QUEUE: usize = 64;
 
 /// Runs the benchmark.
-pub async fn run(global: &Global, client: &Client, args: &SubscribeBench) -> Result<Report, CliError> {
+pub async fn run(
+    global: &Global,
+    client: &Client,
+    args: &SubscribeBench,
+) -> Result<DetailedReport, CliError> {
     let topic = BenchTopic::open(client, &args.common).await?;
     let report = measure(global, client, args, &topic).await;
     topic.close().await?;
@@ -32,14 +38,17 @@ async fn measure(
     client: &Client,
     args: &SubscribeBench,
     topic: &BenchTopic,
-) -> Result<Report, CliError> {
-    let available = fetch::filled(client, &args.common, topic).await?;
+) -> Result<DetailedReport, CliError> {
+    let available = fetch::fill_if_empty(client, &default_fetch(&args.common), topic).await?;
     let until = match args.common.records {
         // Exactly this number of records was written: read them once.
         Some(records) => Until::Records(records.min(available)),
         None => args.common.until()?,
     };
     let group = group_name(client, "subscribe").await?;
+    if let Some(filter) = &args.filter {
+        client.admin().set_group_filter(&group, filter).await.map_err(CliError::failed)?;
+    }
     let mut stub = stubs(global, client, 1)?.remove(0);
     let (commands, mut queue) = mpsc::channel(QUEUE);
     let send_command = async |command: Command| {
@@ -124,19 +133,13 @@ async fn measure(
     // Closing the request stream makes the member leave. Read the remaining messages.
     while let Ok(Ok(Some(_))) = tokio::time::timeout(STALL, stream.message()).await {}
     delete_groups(&admin, &[group]).await?;
-    Ok(Report {
-        case: "subscribe",
-        records,
-        bytes,
-        usage,
-        latency: None,
-        end_to_end: None,
-        more: vec![
-            ("first_record_after_seconds", first.as_secs_f64()),
-            ("credit_records", args.credit_records as f64),
-            ("server_resident_mb", usage.server_resident_bytes as f64 / 1e6),
-        ],
-    })
+    let report = Report { case: "subscribe", records, bytes, usage, latency: None, end_to_end: None };
+    let details = vec![
+        ("first_record_after_seconds", first.as_secs_f64()),
+        ("credit_records", args.credit_records as f64),
+        ("server_resident_mb", usage.server_resident_bytes as f64 / 1e6),
+    ];
+    Ok(DetailedReport { report, details })
 }
 
 fn failed(status: tonic::Status) -> CliError {

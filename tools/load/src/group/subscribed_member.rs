@@ -1,7 +1,7 @@
 //! A group member on a Subscribe stream that commits offsets and reads no records.
 
-use super::super::unary::Call;
 use super::Stub;
+use crate::unary::Call;
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
@@ -107,12 +107,7 @@ impl Member {
         }
         self.commits += 1;
         let partition = self.partitions.first().copied().unwrap_or_default();
-        let offset = proto::OffsetToCommit {
-            topic: self.topic.clone(),
-            partition,
-            offset: i64::try_from(self.commits).unwrap_or(i64::MAX),
-            ..Default::default()
-        };
+        let offset = proto::OffsetToCommit { topic: self.topic.clone(), partition, ..Default::default() };
         let commit =
             proto::SubscribeCommit { commit_id: self.commits, offsets: vec![offset], ..Default::default() };
         send_command(&self.commands, Command::Commit(commit)).await?;

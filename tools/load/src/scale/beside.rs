@@ -1,18 +1,19 @@
 //! Measures a producer alone, and beside other work: the creation of topics, a reader of old data, the
 //! deletion of segments, and compaction.
 
-use super::super::fetch::STALL;
-use super::super::report::Samples;
-use super::super::{BenchTopic, latency};
 use super::{create_one, delete};
+use crate::args::ScaleBench;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use thalweg_cli_args::bench::{Common, LatencyBench, ScaleBench};
+use thalweg_cli_args::bench::{Common, LatencyBench};
 use thalweg_cli_common::error::CliError;
+use thalweg_cli_records::bench::fetch::STALL;
+use thalweg_cli_records::bench::report::Samples;
+use thalweg_cli_records::bench::{BenchTopic, latency};
 use thalweg_client::{Acks, Client, ProducerConfig, ProducerRecord, ReaderConfig, Start};
-use thalweg_core::compression::Compression;
-use thalweg_core::{Offset, PartitionId};
+use thalweg_types::compression::Compression;
+use thalweg_types::{Offset, PartitionId};
 use tokio::sync::watch;
 
 /// Size of all records, in bytes.
@@ -107,7 +108,8 @@ impl Probe<'_> {
             rate: None,
             in_flight: 1,
         };
-        latency::acknowledgements(self.client, &load, &self.topic.name).await
+        let (_, run) = latency::Load::open(self.client, &load, &self.topic.name).await?.run().await?;
+        Ok(run.samples)
     }
 
     /// Waits until the p99 is near `idle` again. Otherwise the rest of one case's work would raise the next

@@ -1,9 +1,10 @@
 //! The standard benchmark cases of `cases.toml`.
 
+use crate::args::{Benchmark, UnaryBench};
 use clap::{Command, FromArgMatches, Subcommand};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
-use thalweg_cli_args::bench::{BenchCommand, FetchBench, LatencyBench, ProduceBench, UnaryBench};
+use thalweg_cli_args::bench::{BenchCommand, FetchBench, LatencyBench, ProduceBench};
 
 /// The arguments of each case.
 #[derive(Deserialize)]
@@ -35,10 +36,11 @@ pub struct Case<A> {
     pub stored_records: Option<u64>,
 }
 
-/// Parses the arguments of `thalweg bench`. Environment variables do not change a case.
+/// Parses the arguments of `thalweg bench` or `thalweg-load`. Environment variables do not change a case.
 fn command_line<'de, D: Deserializer<'de>, A: FromArgMatches>(text: D) -> Result<A, D::Error> {
     let text = String::deserialize(text)?;
     let bench = BenchCommand::augment_subcommands(Command::new("bench").no_binary_name(true));
+    let bench = Benchmark::augment_subcommands(bench);
     let bench = bench.mut_subcommands(|command| command.mut_args(|argument| argument.env(None)));
     let matches = bench.try_get_matches_from(text.split(' ')).map_err(D::Error::custom)?;
     let (_, matches) = matches.subcommand().ok_or_else(|| D::Error::custom("no benchmark is named"))?;

@@ -1,16 +1,16 @@
 //! Benchmarks of a replicated cluster: writes, a replica that catches up, and an idle cluster.
 
-use super::super::limits::Limits;
-use super::super::report::{CpuMeter, Percentiles, Report};
-use super::super::{BenchTopic, latency, produce};
 use super::Suite;
 use super::cases::Cases;
+use crate::limits::Limits;
 use std::time::{Duration, Instant};
 use thalweg_cli_args::bench::LatencyBench;
 use thalweg_cli_common::connect::refused;
 use thalweg_cli_common::error::CliError;
+use thalweg_cli_records::bench::report::{CpuMeter, Percentiles, Report};
+use thalweg_cli_records::bench::{BenchTopic, latency, produce};
 use thalweg_client::{Acks, proto};
-use thalweg_core::PartitionId;
+use thalweg_types::PartitionId;
 
 /// Number of 1 KiB records that a new replica fetches: 1 GB.
 const CATCH_UP_RECORDS: u64 = 1_000_000;
@@ -73,10 +73,9 @@ impl Suite<'_> {
         let p99 = |report: &Report| report.latency.map_or(0.0, |latency| latency.p99);
         let hurt = p99(&during) / p99(&before).max(1.0);
         let rate = filled.bytes as f64 / 1e6 / seconds;
-        let mut report = during;
-        report.case = "catch-up";
-        report.more = vec![("catch_up_mb_per_second", rate), ("catch_up_seconds", seconds)];
-        self.show("a new replica fetches 1 GB while 1,000/s are written", &report)?;
+        let report = Report { case: "catch-up", ..during };
+        let details = vec![("catch_up_mb_per_second", rate), ("catch_up_seconds", seconds)];
+        self.show("a new replica fetches 1 GB while 1,000/s are written", report, details)?;
         self.ratio(
             "catch-up to loopback TCP (needs --replication-throttled-rate above it)",
             rate / (limits.loopback_gb * 1e3),
@@ -131,20 +130,13 @@ impl Suite<'_> {
         let usage = meter.stop().await?;
         topic.close().await?;
         let cores = usage.server / usage.seconds;
-        let report = Report {
-            case: "idle",
-            records: 0,
-            bytes: 0,
-            usage,
-            latency: None,
-            end_to_end: None,
-            more: vec![
-                ("partitions", f64::from(self.idle_partitions)),
-                ("created_in_seconds", created),
-                ("server_resident_mb", usage.server_resident_bytes as f64 / 1e6),
-            ],
-        };
-        self.show("idle cluster", &report)?;
+        let report = Report { case: "idle", records: 0, bytes: 0, usage, latency: None, end_to_end: None };
+        let details = vec![
+            ("partitions", f64::from(self.idle_partitions)),
+            ("created_in_seconds", created),
+            ("server_resident_mb", usage.server_resident_bytes as f64 / 1e6),
+        ];
+        self.show("idle cluster", report, details)?;
         self.at_most("per cent of a core, all brokers", cores * 100.0, 5.0)
     }
 }

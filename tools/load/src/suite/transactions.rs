@@ -1,23 +1,24 @@
-//! `bench transactions`: transactions, each compared with the same work without them.
+//! `thalweg-load transactions`: transactions, each compared with the same work without them.
 
-use super::super::report::{CpuMeter, Report, Samples};
-use super::super::{BenchTopic, fetch};
 use super::Suite;
 use super::cases::Cases;
+use crate::args::TransactionsBench;
 use serde_json::json;
 use std::time::{Duration, Instant};
-use thalweg_cli_args::bench::{Common, FetchBench, TransactionsBench};
+use thalweg_cli_args::bench::{Common, FetchBench};
 use thalweg_cli_args::records::IsolationArg;
 use thalweg_cli_common::connect::{connect, refused};
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::print_json;
+use thalweg_cli_records::bench::report::{CpuMeter, Report, Samples};
+use thalweg_cli_records::bench::{BenchTopic, fetch};
 use thalweg_client::{
     Acks, Client, Producer, ProducerConfig, ProducerRecord, SendError, Transaction, TransactionError,
     TransactionalProducer, TransactionalProducerConfig,
 };
-use thalweg_core::compression::Compression;
-use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
+use thalweg_types::compression::Compression;
+use thalweg_types::internal_topics::TRANSACTIONS_TOPIC;
 
 /// Buffer size of the producers, in bytes: enough for five batches in flight.
 const BUFFER_MEMORY: usize = 4 << 20;
@@ -139,13 +140,13 @@ impl Suite<'_> {
             usage,
             latency: None,
             end_to_end: None,
-            more: vec![
-                ("plain_records_per_second", plain_rate),
-                ("transactional_records_per_second", rate),
-                ("commit_p50_us", transactional.commits.percentiles().map_or(0.0, |commits| commits.p50)),
-            ],
         };
-        self.show("produce 1 KiB, a commit every 100 ms, alternating with none", &report)?;
+        let details = vec![
+            ("plain_records_per_second", plain_rate),
+            ("transactional_records_per_second", rate),
+            ("commit_p50_us", transactional.commits.percentiles().map_or(0.0, |commits| commits.p50)),
+        ];
+        self.show("produce 1 KiB, a commit every 100 ms, alternating with none", report, details)?;
         self.ratio("the same without transactions", rate / plain_rate, 0.95)
     }
 
@@ -183,9 +184,9 @@ impl Suite<'_> {
         let latency = samples.percentiles();
         let p50 = latency.map_or(0.0, |latency| latency.p50);
         let (case, bytes) = ("transactions", records * value.len() as u64);
-        let more = vec![("plain_write_p50_us", plain)];
-        let report = Report { case, records, bytes, usage, latency, end_to_end: None, more };
-        self.show("transactions of one record, one after the other", &report)?;
+        let details = vec![("plain_write_p50_us", plain)];
+        let report = Report { case, records, bytes, usage, latency, end_to_end: None };
+        self.show("transactions of one record, one after the other", report, details)?;
         self.at_most("p50 to that of a plain acks=all write", p50 / plain, 4.0)
     }
 
@@ -251,12 +252,12 @@ impl Suite<'_> {
             usage,
             latency: samples.percentiles(),
             end_to_end: None,
-            more: vec![
-                ("producers", f64::from(producers)),
-                ("transactions_per_second", records as f64 / usage.seconds),
-            ],
         };
-        self.show("transactions of one record, many producers", &report)
+        let details = vec![
+            ("producers", f64::from(producers)),
+            ("transactions_per_second", records as f64 / usage.seconds),
+        ];
+        self.show("transactions of one record, many producers", report, details)
     }
 
     /// Reads the same committed transactions with and without isolation.
@@ -291,13 +292,13 @@ impl Suite<'_> {
             }
         }
         topic.close().await?;
-        let Some(mut report) = last else { return Ok(()) };
+        let Some(report) = last else { return Ok(()) };
         let (plain, committed) = (sides.plain.rate(), sides.transactional.rate());
-        report.more = vec![
+        let details = vec![
             ("read_uncommitted_records_per_second", plain),
             ("read_committed_records_per_second", committed),
         ];
-        self.show("fetch committed transactions, alternating with read_uncommitted", &report)?;
+        self.show("fetch committed transactions, alternating with read_uncommitted", report, details)?;
         self.ratio("read_uncommitted", committed / plain, 0.97)
     }
 
@@ -324,7 +325,7 @@ impl Suite<'_> {
         let producer = self.client.producer(config).await.map_err(|error| refused(error, None))?;
         for partition in 0..topic.partitions {
             let record =
-                ProducerRecord::new(&topic.name).partition(thalweg_core::PartitionId(partition as i32));
+                ProducerRecord::new(&topic.name).partition(thalweg_types::PartitionId(partition as i32));
             write_one(&producer, record).await?;
         }
         producer.close().await.map_err(CliError::failed)?;

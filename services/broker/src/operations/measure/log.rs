@@ -2,9 +2,9 @@
 
 use super::Meter;
 use super::outcome::{Kind, Outcome};
-use thalweg_core::ErrorCode;
-use thalweg_core::access::Principal;
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
+use thalweg_types::access::Principal;
 use tracing::Level;
 
 /// The most characters of an error's message in the log.

@@ -19,9 +19,9 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
-use thalweg_core::access::Principal;
 use thalweg_proto::ApiError;
-use thalweg_runtime::observe::{Samples, Source};
+use thalweg_runtime::observe::{MetricSource, Samples};
+use thalweg_types::access::Principal;
 use tokio::time::Instant;
 use tonic_prost::prost::Message;
 
@@ -85,7 +85,7 @@ impl Requests {
     }
 }
 
-impl Source for Requests {
+impl MetricSource for Requests {
     fn collect(&self, samples: &mut Samples<'_>) {
         let all = [&self.grpc, &self.http, &self.kafka].into_iter().flat_map(BTreeMap::values);
         series::report(all.map(Arc::as_ref), samples);
@@ -176,8 +176,8 @@ impl Drop for Measurement {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::ErrorCode;
     use thalweg_runtime::observe::{Family, Registry, Value};
+    use thalweg_types::ErrorCode;
 
     /// The labels and the value of each series of a counter.
     fn series(requests: &Arc<Requests>, family: &Family) -> Vec<String> {

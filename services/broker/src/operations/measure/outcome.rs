@@ -1,7 +1,7 @@
 //! The classes of requests and of their outcomes. They are few, so that all their series can always exist.
 
-use thalweg_core::ErrorCode as E;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode as E;
 
 /// What an operation does with records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -127,7 +127,7 @@ pub fn worst_item<'a>(errors: impl IntoIterator<Item = &'a v1::Error>) -> Option
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::Retriable;
+    use thalweg_types::Retriable;
 
     #[test]
     fn an_error_that_passes_is_not_blamed_on_the_client() {

@@ -5,8 +5,8 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use thalweg_core::ErrorCode;
 use thalweg_runtime::observe::{Family, Histogram, Samples};
+use thalweg_types::ErrorCode;
 use tokio::time::Instant;
 
 pub(crate) static REQUESTS: Family = Family::counter(

@@ -1,12 +1,12 @@
 //! One request for each method of the public API, and the rights that it needs.
 
 use bytes::Bytes;
-use thalweg_core::access::Operation::{
+use thalweg_proto::v1;
+use thalweg_types::access::Operation::{
     self, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Operate, Read, Write,
 };
-use thalweg_core::access::ResourceType::{self, Cluster, Group, Subject, Topic, TransactionalId};
-use thalweg_core::queue::settings::DEAD_LETTER_TOPIC;
-use thalweg_proto::v1;
+use thalweg_types::access::ResourceType::{self, Cluster, Group, Subject, Topic, TransactionalId};
+use thalweg_types::queue::settings::DEAD_LETTER_TOPIC;
 use tonic_prost::prost::Message;
 
 /// A call, and the rights without which it is refused.
@@ -254,6 +254,12 @@ pub fn all(name: &str) -> Vec<Call> {
         ),
         call(
             "GroupService",
+            "ConfigureGroup",
+            &[(AlterConfigs, Group)],
+            v1::ConfigureGroupRequest { group_id: name(), filter: None },
+        ),
+        call(
+            "GroupService",
             "ResetOffsets",
             &[(Read, Group), (Read, Topic)],
             v1::ResetOffsetsRequest {
@@ -351,13 +357,13 @@ pub fn all(name: &str) -> Vec<Call> {
             "QueueService",
             "DescribeQueue",
             &[(Describe, Group)],
-            v1::DescribeQueueRequest { group_id: name(), settings_only: false },
+            v1::DescribeQueueRequest { group_id: name(), ..Default::default() },
         ),
         call(
             "QueueService",
             "DescribeQueue",
             &[(DescribeConfigs, Group)],
-            v1::DescribeQueueRequest { group_id: name(), settings_only: true },
+            v1::DescribeQueueRequest { group_id: name(), settings_only: true, ..Default::default() },
         ),
         call(
             "QueueService",
@@ -480,7 +486,7 @@ pub fn all(name: &str) -> Vec<Call> {
         calls.push(Call { needs_super_user: true, ..call("MirrorService", method, alter, empty()) });
     }
     let operate = &[(Operate, Cluster)];
-    for method in ["ElectLeaders", "ReassignPartitions", "UnregisterCoordinator"] {
+    for method in ["ElectLeaders", "ReassignPartitions", "UnregisterCoordinator", "AlterBalancer"] {
         calls.push(call("AdminService", method, operate, empty()));
     }
     for method in [
@@ -493,7 +499,7 @@ pub fn all(name: &str) -> Vec<Call> {
     ] {
         calls.push(call("AdminService", method, alter, empty()));
     }
-    for method in ["ListReassignments", "ListSetAside", "DescribeFeatures"] {
+    for method in ["ListReassignments", "ListSetAside", "DescribeFeatures", "DescribeBalancer"] {
         calls.push(call("AdminService", method, &[(Describe, Cluster)], empty()));
     }
     let upgrade = v1::UpgradeFeaturesRequest { validate_only: true, ..Default::default() };

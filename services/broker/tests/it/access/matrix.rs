@@ -114,6 +114,8 @@ fn error_in(path: &str, answer: &Bytes) -> Option<ApiError> {
 async fn s02_every_method_needs_its_rights() {
     let cluster = start().await;
     create_topic(&cluster, EXISTS).await;
+    // A write in a transaction is refused only when a coordinator knows of that.
+    let _coordinator = crate::coordinator::Groups::new(&cluster.controller, 1).coordinator(1).await;
 
     let calls = calls::all(EXISTS);
     let known: BTreeSet<_> = calls.iter().map(|call| call.path.clone()).collect();

@@ -1,8 +1,8 @@
 //! The problems of a cluster name topics and folders, so not everyone sees them.
 
 use super::*;
-use thalweg_core::access::Resource;
 use thalweg_proto::v1::cluster_service_client::ClusterServiceClient;
+use thalweg_types::access::Resource;
 
 #[tokio::test]
 async fn only_who_may_describe_the_cluster_sees_its_problems() {

@@ -1,7 +1,7 @@
 //! What a caller at its limit can still do.
 
 use super::*;
-use thalweg_core::access::Quota;
+use thalweg_types::access::Quota;
 use tokio::time::Instant;
 
 /// The lowest quota of bytes per second.

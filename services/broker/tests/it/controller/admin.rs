@@ -1,14 +1,16 @@
 //! The topic calls of the fake controllers.
 
 use super::{FakeController, unsupported};
-use thalweg_core::metadata::command::{
+use thalweg_metadata::command::{
     AlterTopicConfig, BrokerRef, CreatePartitions, CreateTopic, DeleteTopic, DrainBroker, PartitionMove,
     PlacementSpec, ReassignPartitions, TopicRef,
 };
-use thalweg_core::metadata::{Command, Refusal, Response, dry_run};
-use thalweg_core::{BrokerEpoch, BrokerId, ErrorCode, PartitionId, TopicId, TopicName, TopicPartition};
+use thalweg_metadata::{Command, Response, dry_run};
 use thalweg_proto::v1::admin_service_server::AdminService;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::{
+    BrokerEpoch, BrokerId, ErrorCode, PartitionId, Refusal, TopicId, TopicName, TopicPartition,
+};
 use tonic::{Request, Response as Answer, Status};
 
 #[tonic::async_trait]
@@ -165,7 +167,7 @@ impl AdminService for FakeController {
             ..Default::default()
         };
         let results = moves.into_iter().map(result).collect();
-        Ok(Answer::new(v1::ReassignPartitionsResponse { results, metadata_version }))
+        Ok(Answer::new(v1::ReassignPartitionsResponse { results, metadata_version, ..Default::default() }))
     }
 
     async fn list_reassignments(
@@ -183,6 +185,20 @@ impl AdminService for FakeController {
         let drain = DrainBroker { id: BrokerId(broker_id), cancel };
         let (metadata_version, _) = self.answer(Command::DrainBroker(drain))?;
         Ok(Answer::new(v1::DrainBrokerResponse { metadata_version, ..Default::default() }))
+    }
+
+    async fn describe_balancer(
+        &self,
+        _: Request<v1::DescribeBalancerRequest>,
+    ) -> Result<Answer<v1::DescribeBalancerResponse>, Status> {
+        Ok(Answer::new(v1::DescribeBalancerResponse::default()))
+    }
+
+    async fn alter_balancer(
+        &self,
+        _: Request<v1::AlterBalancerRequest>,
+    ) -> Result<Answer<v1::AlterBalancerResponse>, Status> {
+        Ok(Answer::new(v1::AlterBalancerResponse::default()))
     }
 
     async fn unregister_coordinator(

@@ -1,27 +1,15 @@
 //! Fake controllers that lose metadata, and recover it from the brokers' reports.
 
 use super::FakeController;
-use thalweg_core::metadata::command::{
-    BeginLeadership, BeginRecovery, BrokerRef, ElectRecovered, FinalizeFeatureLevel, RecoveredPartition,
-    Recovery,
+use thalweg_metadata::command::{
+    BeginLeadership, BeginRecovery, ElectRecovered, RecoveredPartition, Recovery,
 };
-use thalweg_core::metadata::image::FEATURE_LEVEL;
-use thalweg_core::metadata::{Command, LeadershipId, MetadataImage};
-use thalweg_core::{BrokerId, LeaderEpoch, MetadataVersion, PartitionId, TopicId};
+use thalweg_metadata::{Command, LeadershipId, MetadataImage};
 use thalweg_proto::internal::v1 as internal;
+use thalweg_types::{BrokerId, LeaderEpoch, MetadataVersion, PartitionId, TopicId};
 use tonic::Status;
 
 impl FakeController {
-    /// Raises the cluster to the newest feature level, and begins a leadership with that id.
-    pub fn upgrade(&self, leadership: u8) {
-        let image = self.image();
-        let brokers =
-            image.brokers().map(|broker| BrokerRef { id: broker.id, epoch: broker.epoch }).collect();
-        let level = FinalizeFeatureLevel { level: FEATURE_LEVEL, brokers, coordinators: Vec::new() };
-        self.propose(Command::FinalizeFeatureLevel(level)).unwrap();
-        self.begin_leadership(leadership);
-    }
-
     /// Restores all controllers from a copy, and begins a leadership with that id.
     pub fn restore(&self, copy: MetadataImage, leadership: u8) {
         *self.state.lock().unwrap() = copy;
@@ -29,7 +17,8 @@ impl FakeController {
         self.begin_leadership(leadership);
     }
 
-    fn begin_leadership(&self, id: u8) {
+    /// Begins a leadership with that id.
+    pub fn begin_leadership(&self, id: u8) {
         let id = LeadershipId([id; 16]);
         self.propose(Command::BeginLeadership(BeginLeadership { id })).unwrap();
     }

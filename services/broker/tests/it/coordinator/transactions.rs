@@ -8,20 +8,21 @@ use crate::harness::now;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use thalweg_core::group::Change;
-use thalweg_core::metadata::Refusal;
-use thalweg_core::transaction::requests::{abort, end, init_producer, join, refused_writes, report};
-use thalweg_core::transaction::{
-    Answer, Decision, Init, Join, Outcome, ProducerIdentity, TransactionMetadata, TransactionPartitions,
-    TransactionState, WriteReport,
-};
-use thalweg_core::{
-    ErrorCode, LeaseEpoch, MetadataVersion, PartitionId, ProducerEpoch, ProducerId, TopicName, TopicPartition,
-};
+use thalweg_group_rules::Change;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::transaction_marker_service_client::TransactionMarkerServiceClient;
 use thalweg_proto::{ApiError, v1};
+use thalweg_transaction_rules::requests::{abort, end, init_producer, join, missing_write, report};
+use thalweg_transaction_rules::{
+    Decision, Init, Join, ProducerIdentity, TransactionMetadata, TransactionPartitions, TransactionResponse,
+    TransactionState, WriteReport,
+};
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{
+    ErrorCode, LeaseEpoch, MetadataVersion, PartitionId, ProducerEpoch, ProducerId, Refusal, TopicName,
+    TopicPartition,
+};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -121,9 +122,9 @@ impl Transactions {
             if let Some(next) = decision.next {
                 self.store(id, next);
             }
-            match decision.answer {
-                Answer::Producer(identity) => return Ok(identity),
-                Answer::WhenComplete => {}
+            match decision.response {
+                TransactionResponse::Producer(identity) => return Ok(identity),
+                TransactionResponse::WhenComplete => {}
             }
             if tokio::time::timeout_at(until, changed.changed()).await.is_err() {
                 let message = "the previous transaction is still being completed";
@@ -230,8 +231,7 @@ impl FakeCoordinator {
         let rule = |known: Option<&TransactionMetadata>| join(known, &wanted, MAX_PARTITIONS_BYTES, now());
         transactions.decide(&call.transactional_id, within, rule).await?;
         transactions.holds_joins.subscribe().wait_for(|holds| !holds).await.unwrap();
-        let has_refused_writes = !transactions.get(&call.transactional_id).refused.is_empty();
-        Ok(internal::JoinTransactionReply { has_refused_writes, ..Default::default() })
+        Ok(internal::JoinTransactionReply::default())
     }
 
     pub(super) async fn report_writes(
@@ -239,7 +239,7 @@ impl FakeCoordinator {
         call: internal::ReportWrites,
         within: Duration,
     ) -> Result<internal::ReportWritesReply, ApiError> {
-        let who = identity(call.producer_id, call.producer_epoch);
+        let who = call.producer_id.map(|id| identity(id, call.producer_epoch));
         let writes = WriteReport {
             refused: call.refused.into_iter().map(Into::into).collect(),
             accepted: call.accepted.into_iter().map(Into::into).collect(),
@@ -262,15 +262,19 @@ impl FakeCoordinator {
             _ => Outcome::Abort,
         };
         let known = self.groups.transactions.ids.lock().unwrap().get(&request.transactional_id).cloned();
-        let version = call.replaced_version.filter(|_| outcome == Outcome::Commit);
-        if let Some(refused) = version.and_then(|version| refused_writes(known.as_ref(), who, version)) {
-            return Ok(Reply::RefusedWrites(refused.into()));
+        if call.needs_all_writes
+            && outcome == Outcome::Commit
+            && let Some(cause) = missing_write(known.as_ref(), who)
+        {
+            return Ok(Reply::RefusedWrites(internal::RefusedWrites { cause }));
         }
         let fresh = ProducerId(call.fresh_producer_id);
         let rule = |known: Option<&TransactionMetadata>| end(known, who, outcome, fresh, now());
         let next = self.groups.transactions.decide(&request.transactional_id, within, rule).await?;
-        let (producer_id, producer_epoch) = (next.id.get(), next.epoch.get().into());
-        Ok(Reply::EndTransaction(v1::EndTransactionResponse { producer_id, producer_epoch }))
+        Ok(Reply::EndTransaction(v1::EndTransactionResponse {
+            producer_id: next.id.get(),
+            producer_epoch: next.epoch.get().into(),
+        }))
     }
 
     pub(super) async fn abort_transaction(

@@ -125,9 +125,8 @@ async fn a_poll_seeks_limits_resets_and_commits_by_cursor() {
     let seek = |offset| vec![v1::PartitionPosition { topic: "t".into(), partition: 0, offset }];
     let back = v1::PollRequest { seek: seek(3), ..member.request() };
     assert_eq!(values(&member.poll_with(cluster, back).await.partitions), ["d"]);
-    // An offset outside the log: the offset reset decides where to start.
     let outside = v1::PollRequest { seek: seek(99), ..member.request() };
-    assert_eq!(values(&member.poll_with(cluster, outside).await.partitions), ["a", "b", "c", "d"]);
+    assert_eq!(refused(call!(cluster, poll, outside)), (ErrorCode::OffsetOutOfRange, "seek.offset".into()));
     let outcome = |request| async { refused(call!(cluster, poll, request)).1 };
     assert_eq!(outcome(v1::PollRequest { seek: seek(-1), ..member.request() }).await, "seek.offset");
     let other = v1::PartitionPosition { partition: 7, ..seek(1).remove(0) };

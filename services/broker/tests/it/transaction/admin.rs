@@ -1,7 +1,7 @@
 //! What operators see and do: lists, descriptions, and aborts.
 
 use super::*;
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 
 #[tokio::test]
 async fn ids_of_all_coordinators_are_listed_and_described() {

@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::produce_stream::Stream;
-use thalweg_core::ErrorCode;
-use thalweg_core::transaction::TransactionState;
+use thalweg_proto::error::{ITEM_ERRORS_HEADER, ITEM_ERRORS_IN_RESPONSE};
+use thalweg_transaction_rules::TransactionState;
+use thalweg_types::ErrorCode;
 
 async fn open_transactions(setup: &Setup) -> usize {
     let partition =
@@ -83,7 +84,11 @@ async fn t04_the_next_transaction_waits_for_the_markers_of_the_last_one() {
     transactions.holds_markers.send_replace(true);
     producer.commit().await.unwrap();
     let impatient = v1::ProduceRequest { timeout_ms: 100, ..producer.request("t", 0, "b") };
-    assert_eq!(code(producer.produce(impatient).await), ErrorCode::ConcurrentTransactions);
+    // A plain stub would wait: the coordinator stores its refusal only after the markers.
+    let mut impatient = tonic::Request::new(impatient);
+    impatient.metadata_mut().insert(ITEM_ERRORS_HEADER, ITEM_ERRORS_IN_RESPONSE.parse().unwrap());
+    let refused = within(ProducerServiceClient::new(setup.cluster.channel.clone()).produce(impatient)).await;
+    assert_eq!(code(refused), ErrorCode::ConcurrentTransactions);
     let writing = producer.send("t", 0, "b");
     let (offset, _) = tokio::join!(writing, async { transactions.holds_markers.send_replace(false) });
     assert_eq!(offset, Ok(2), "the marker of the first transaction has offset 1");
@@ -130,7 +135,7 @@ async fn t06_a_producer_learns_that_its_transaction_timed_out() {
 async fn t07_a_producer_gets_a_new_id_when_its_epochs_are_used_up() {
     let setup = setup().await;
     let mut producer = setup.producer("p").await;
-    let last = thalweg_core::transaction::state::LAST_PRODUCER_EPOCH;
+    let last = thalweg_types::transaction::LAST_PRODUCER_EPOCH;
     setup.groups.transactions.change("p", |known| known.producer.epoch = last);
     producer.epoch = last.get().into();
     let before = producer.producer_id;

@@ -2,9 +2,9 @@
 
 use super::*;
 use std::sync::atomic::Ordering;
-use thalweg_core::ErrorCode;
-use thalweg_core::group::OFFSETS_TOPIC;
 use thalweg_proto::v1::group_service_client::GroupServiceClient;
+use thalweg_types::ErrorCode;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
 
 /// Takes a broker's partitions offline.
 async fn fence(brokers: &Brokers, id: i32) {

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::group::{options, subscription};
-use thalweg_core::ErrorCode;
 use thalweg_proto::v1::group_service_client::GroupServiceClient;
+use thalweg_types::ErrorCode;
 
 fn adding(producer: &Producer, commit: v1::CommitOffsetsRequest) -> v1::AddOffsetsRequest {
     v1::AddOffsetsRequest {
@@ -33,6 +33,9 @@ async fn offsets_count_when_their_transaction_is_committed() {
     let setup = setup().await;
     let transactions = &setup.groups.transactions;
     let mut producer = setup.producer("p").await;
+    for partition in [0, 1] {
+        setup.cluster.produce(produce_batch("t", partition, batch(&["a"; 8]), v1::Acks::All)).await.unwrap();
+    }
     for (offset, commits) in [(7, false), (8, true)] {
         let before = setup.groups.committed("g", "t", 1);
         let add = adding(&producer, offsets(&[offset, offset]));
@@ -90,6 +93,7 @@ async fn the_cursor_of_a_poll_can_be_committed_in_a_transaction() {
 async fn what_is_wrong_with_added_offsets_is_named() {
     let setup = setup().await;
     let producer = setup.producer("p").await;
+    setup.cluster.produce(produce_batch("t", 0, batch(&["a"]), v1::Acks::All)).await.unwrap();
     let refused = async |request| {
         let error = within(setup.service().add_offsets(request)).await.unwrap_err();
         (error.code, error.field.unwrap_or_default())

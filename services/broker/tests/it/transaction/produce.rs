@@ -4,7 +4,7 @@ use super::*;
 use crate::produce_stream::Stream;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 
 #[tokio::test]
 async fn a_stream_adds_many_partitions_at_once_and_keeps_the_order() {

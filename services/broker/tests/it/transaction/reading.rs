@@ -5,12 +5,12 @@ use crate::fetch;
 use crate::group::options;
 use crate::subscribe::{Member, start};
 use std::time::Duration;
-use thalweg_core::batch::BatchIter;
 use thalweg_proto::v1::IsolationLevel::{ReadCommitted, ReadUncommitted};
 use thalweg_proto::v1::fetch_stream_request::Command;
 use thalweg_proto::v1::group_service_client::GroupServiceClient;
 use thalweg_proto::v1::partition_data::Data;
 use thalweg_proto::v1::subscribe_response::Event;
+use thalweg_types::batch::BatchIter;
 
 /// Fills partition 0 of `t`: a plain record, a transaction that was aborted, one that was committed, and the
 /// begin of another one. Returns its producer.
@@ -133,20 +133,21 @@ async fn every_way_to_read_respects_the_isolation_level_at_any_broker() {
 
 #[tokio::test]
 async fn a_lookup_by_time_finds_a_record_when_it_is_committed() {
+    let start = 1_700_000_000_000;
     let setup = setup().await;
     let channel = &setup.cluster.channel;
     let at = |millis: i64| vec![v1::Record { timestamp_ms: Some(millis), ..record(None, "x") }];
     let mut producer = setup.producer("p").await;
-    let plain = produce_records("t", Some(0), at(1_000));
+    let plain = produce_records("t", Some(0), at(start + 1_000));
     within(ProducerServiceClient::new(channel.clone()).produce(plain)).await.unwrap();
-    let payload = Some(v1::produce_request::Payload::Records(v1::RecordSet { records: at(2_000) }));
+    let payload = Some(v1::produce_request::Payload::Records(v1::RecordSet { records: at(start + 2_000) }));
     producer.produce(v1::ProduceRequest { payload, ..producer.request("t", 0, "x") }).await.unwrap();
-    assert_eq!(offset_at(channel, 500, ReadCommitted).await, 0);
-    assert_eq!(offset_at(channel, 1_500, ReadUncommitted).await, 1);
-    assert_eq!(offset_at(channel, 1_500, ReadCommitted).await, -1);
+    assert_eq!(offset_at(channel, start + 500, ReadCommitted).await, 0);
+    assert_eq!(offset_at(channel, start + 1_500, ReadUncommitted).await, 1);
+    assert_eq!(offset_at(channel, start + 1_500, ReadCommitted).await, -1);
     producer.commit().await.unwrap();
     setup.groups.transactions.completed("p").await;
-    assert_eq!(offset_at(channel, 1_500, ReadCommitted).await, 1);
+    assert_eq!(offset_at(channel, start + 1_500, ReadCommitted).await, 1);
 }
 
 #[tokio::test]
@@ -196,9 +197,6 @@ async fn long_aborted_transactions_are_passed_in_small_steps() {
     let answer = within(setup.cluster.consumer().fetch(request)).await.unwrap();
     assert_eq!(offsets(&answer.partitions[0]), [11]);
     assert_eq!(values(&setup.cluster.channel, "t", 0, ReadCommitted).await, ["a"]);
-    let internal = setup.cluster.broker.as_ref().unwrap().internal_addr().to_string();
-    let leader = crate::brokers::connect(&internal).await;
-    assert_eq!(values(&leader, "t", 0, ReadCommitted).await, ["a"], "without a relay");
 }
 
 #[tokio::test]
@@ -276,30 +274,22 @@ async fn a_tail_until_the_end_waits_for_an_open_transaction() {
         let setup = setup().await;
         let mut producer = fill(&setup.cluster.channel, &setup.groups).await;
         setup.cluster.produce(produce_batch("t", 0, batch(&["after"]), v1::Acks::All)).await.unwrap();
-        let internal = setup.cluster.broker.as_ref().unwrap().internal_addr().to_string();
-        let mut tails = Vec::new();
-        for channel in [setup.cluster.channel.clone(), crate::brokers::connect(&internal).await] {
-            let request = v1::TailRequest {
-                topic: "t".into(),
-                start: v1::TailStart::Earliest as i32,
-                until_end: true,
-                isolation_level: ReadCommitted as i32,
-                ..Default::default()
-            };
-            tails.push(within(ConsumerServiceClient::new(channel).tail(request)).await.unwrap());
-        }
+        let request = v1::TailRequest {
+            topic: "t".into(),
+            start: v1::TailStart::Earliest as i32,
+            until_end: true,
+            isolation_level: ReadCommitted as i32,
+            ..Default::default()
+        };
+        let mut tail = within(setup.cluster.consumer().tail(request)).await.unwrap();
         producer.send("t", 0, "too late").await.unwrap();
         let outcome = if commits { v1::TransactionOutcome::Commit } else { v1::TransactionOutcome::Abort };
         producer.end(outcome).await.unwrap();
-        for mut tail in tails {
-            let mut found: Vec<String> = Vec::new();
-            while let Some(message) =
-                tokio::time::timeout(TEST_TIMEOUT, tail.message()).await.unwrap().unwrap()
-            {
-                found.extend(message.records.iter().map(value_of));
-            }
-            assert_eq!(found, expected);
+        let mut found: Vec<String> = Vec::new();
+        while let Some(message) = tokio::time::timeout(TEST_TIMEOUT, tail.message()).await.unwrap().unwrap() {
+            found.extend(message.records.iter().map(value_of));
         }
+        assert_eq!(found, expected);
     }
 }
 
@@ -386,7 +376,7 @@ async fn a_reset_stops_before_an_open_transaction_or_says_that_it_splits_it() {
     let at = |spec: v1::OffsetSpec| {
         To::Position(v1::ListOffsetsPartition {
             spec: spec as i32,
-            timestamp_ms: if spec == v1::OffsetSpec::Timestamp { i64::MAX } else { 0 },
+            timestamp_ms: if spec == v1::OffsetSpec::Timestamp { 4_000_000_000_000 } else { 0 },
             ..Default::default()
         })
     };

@@ -1,36 +1,12 @@
 //! Invalid input, and failures that a producer can meet.
 
 use super::*;
-use thalweg_core::ErrorCode;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::transaction_marker_service_client::TransactionMarkerServiceClient;
+use thalweg_types::ErrorCode;
 
 fn init(id: &str) -> v1::InitProducerRequest {
     v1::InitProducerRequest { transactional_id: id.into(), ..Default::default() }
-}
-
-#[tokio::test]
-async fn an_older_feature_level_has_no_transactions() {
-    let cluster = Cluster::start().await;
-    let groups = Groups::new(&cluster.controller, 1);
-    let _coordinator = groups.coordinator(1).await;
-    cluster.topic("t", 1, &[]).await;
-    let error = Producer::init(&cluster.channel, "p").await.unwrap_err();
-    assert_eq!(error.code, ErrorCode::IncompatibleFeatureLevel);
-    assert!(error.message.contains("thalweg cluster features upgrade"), "{error}");
-    let producer = Producer {
-        channel: cluster.channel.clone(),
-        id: "p".into(),
-        producer_id: 1,
-        epoch: 0,
-        sequences: BTreeMap::new(),
-    };
-    for request in [producer.request("t", 0, "a"), producer.batch_request("t", 0, 0)] {
-        assert_eq!(code(producer.produce(request).await), ErrorCode::IncompatibleFeatureLevel);
-    }
-    let commit = producer.ending(v1::TransactionOutcome::Commit);
-    assert_eq!(code(end(&cluster.channel, commit).await), ErrorCode::IncompatibleFeatureLevel);
-    assert_eq!(cluster.values("t", 0).await, []);
 }
 
 #[tokio::test]
@@ -115,6 +91,7 @@ async fn a_compacted_topic_takes_transactions_with_keys() {
     let mut producer = setup.producer("p").await;
     let without_key = producer.batch_request("c", 0, 0);
     assert!(producer.produce(without_key).await.is_err());
+    producer.abort().await.unwrap();
     producer.send("c", 0, "a").await.unwrap();
     producer.commit().await.unwrap();
     setup.groups.transactions.completed("p").await;

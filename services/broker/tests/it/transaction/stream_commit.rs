@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::produce_stream::Stream;
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 
 fn commit_of(producer: &Producer) -> v1::ProduceStreamCommit {
     let (producer_id, producer_epoch) = (producer.producer_id, producer.epoch);
@@ -116,10 +116,11 @@ async fn a_commit_with_records_is_refused_and_does_nothing() {
     let (mut stream, _) = Stream::open_on(&setup.cluster.channel).await;
     stream.commit(commit_of(&producer), Some(producer.request("t", 0, "b"))).await;
     assert_eq!(stream.commit_ack().await, (0, Err(ErrorCode::InvalidRequest)));
-    producer.send("t", 0, "c").await.unwrap();
+    let retried = producer.produce(producer.request("t", 0, "b")).await.unwrap();
+    assert!(!retried.results[0].duplicate);
     producer.commit().await.unwrap();
     setup.groups.transactions.completed("p").await;
-    assert_eq!(committed(&setup.cluster.channel, "t", 0).await, ["a", "c"]);
+    assert_eq!(committed(&setup.cluster.channel, "t", 0).await, ["a", "b"]);
 }
 
 #[tokio::test]

@@ -1,18 +1,20 @@
 //! Queues for administrators: settings, descriptions, resets and deletions.
 
-use super::{Context, Entry, records_of, topic_name};
+use super::{Context, QueueEntry, records_of, topic_name};
 use crate::shard::timers::Timer;
 use crate::shard::{CallId, ClientOfCall, ImageTopics, Now, Output, Rules, Shard, wire};
-use thalweg_core::group::GroupId;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::metadata::features::JOB_CONTROL_LEVEL;
-use thalweg_core::queue::settings::{JOB_TIMEOUT, KEYS, PAUSED, Settings};
-use thalweg_core::queue::{Queue, QueueValue};
-use thalweg_core::{ErrorCode, PartitionId, TopicId, TopicName};
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::{QueueReply, RestoreOffsets};
 use thalweg_proto::v1;
+use thalweg_queue_rules::{Queue, QueueValue, TenantSummary};
+use thalweg_types::feature_level::QUEUE_SELECTION_LEVEL;
+use thalweg_types::group::GroupId;
+use thalweg_types::queue::NO_TENANT;
+use thalweg_types::queue::settings::{KEYS, Settings};
+use thalweg_types::{ErrorCode, PartitionId, Refusal, TopicId, TopicIdPartition, TopicName};
+
+/// The most tenants in a description.
+const MAX_DESCRIBED_TENANTS: usize = 10;
 
 impl Shard {
     pub(super) fn configure_queue(
@@ -24,11 +26,12 @@ impl Shard {
         let new = Queue::new(client.rules == Rules::Kafka);
         let queue = self.queues.all.get(cx.id).map(|entry| &entry.queue);
         let value = queue.unwrap_or(&new).configured(&request.set, &request.unset, client.reader.as_ref())?;
-        check_level_of_settings(&value, cx.topics.image().feature_level())?;
         let description = v1::DescribeQueueResponse { settings: settings(&value), ..Default::default() };
         let added = self.check_added_topics(&request.topics, &value, cx)?;
+        check_level(&value, cx)?;
+        let mut reply = QueueReply { description: Some(description), ..QueueReply::default() };
         if request.validate_only {
-            queue.map_or_else(|| self.check_new_queue(cx.topics), |_| Ok(()))?;
+            queue.map_or_else(|| self.check_new_queue(), |_| Ok(()))?;
         } else {
             self.open_queue(&[], client, cx)?;
             self.with_queue(cx, |entry, time| {
@@ -37,8 +40,11 @@ impl Shard {
             });
             // After the settings, which decide where the queue starts.
             self.open_queue(&added, client, cx)?;
+            if request.names_filter() {
+                reply.filter_starts = filter_starts(&self.known_queue(cx.id)?.queue);
+            }
         }
-        Ok(QueueReply { description: Some(description), ..QueueReply::default() })
+        Ok(reply)
     }
 
     /// Checks that a queue with this value can read further topics, so that a refusal changes nothing.
@@ -65,9 +71,24 @@ impl Shard {
         Ok(QueueReply { needed_offsets, ..QueueReply::default() })
     }
 
-    /// The caller adds the coordinator, the log ends, and the records that are not scanned yet.
-    pub(super) fn describe_queue(&self, cx: &Context<'_>) -> Result<QueueReply, Refusal> {
-        let Entry { queue, workers, .. } = self.known_queue(cx.id)?;
+    /// The topics that may be set aside, and whose jobs the queue keeps for their return.
+    fn set_aside_topics<'a>(&self, queue: &'a Queue, topics: &dyn ImageTopics) -> Vec<&'a TopicName> {
+        let mut names = Vec::from_iter(queue.value().topics.keys());
+        names.retain(|name| self.may_be_set_aside(name, topics));
+        // A queue can also name a topic that has never existed.
+        if !names.is_empty() && queue.served().len() == queue.partition_count() {
+            names.clear();
+        }
+        names
+    }
+
+    /// The caller adds the coordinator, the log ends, the records that are not scanned yet, and the tenants' names.
+    pub(super) fn describe_queue(
+        &self,
+        request: &v1::DescribeQueueRequest,
+        cx: &Context<'_>,
+    ) -> Result<QueueReply, Refusal> {
+        let QueueEntry { queue, workers, .. } = self.known_queue(cx.id)?;
         let has_topic = queue.settings().dead_letter_topic.is_some();
         let mut partitions = Vec::from_iter(queue.served().into_iter().filter_map(|(topic, at)| {
             let summary = queue.summary(at)?;
@@ -81,9 +102,9 @@ impl Shard {
                 dead: summary.counts.copied + summary.counts.uncopied,
                 uncopied: if has_topic { summary.counts.uncopied } else { 0 },
                 dead_total: summary.dead_total,
-                accepted_total: summary.totals.map(|totals| totals.accepted),
-                retried_total: summary.totals.map(|totals| totals.retried),
-                expired_total: summary.totals.map(|totals| totals.expired),
+                accepted_total: Some(summary.totals.accepted),
+                retried_total: Some(summary.totals.retried),
+                expired_total: Some(summary.totals.expired),
                 oldest_age_ms: summary
                     .oldest
                     .filter(|at| at.as_millis() >= 0)
@@ -91,6 +112,9 @@ impl Shard {
                 problem: summary.problem.unwrap_or_default(),
                 scanned_offset: summary.scanned,
                 log_end_offset: None,
+                skipped_total: Some(summary.totals.skipped),
+                priority: rank_of(queue, &topic),
+                is_lookahead_full: summary.is_lookahead_full,
             })
         }));
         // The first partition of each topic for which the shard has had no room.
@@ -104,6 +128,7 @@ impl Shard {
                 v1::QueuePartition {
                     topic: name.to_string(),
                     partition,
+                    priority: rank_of(queue, name),
                     problem:
                         "the queue's shard has no room for this partition and the later ones; delete a queue"
                             .to_owned(),
@@ -111,6 +136,14 @@ impl Shard {
                 }
             }));
         }
+        partitions.extend(self.set_aside_topics(queue, cx.topics).into_iter().map(|name| {
+            v1::QueuePartition {
+                topic: name.to_string(),
+                priority: rank_of(queue, name),
+                problem: "the topic may be set aside: thalweg cluster set-aside".to_owned(),
+                ..Default::default()
+            }
+        }));
         partitions.sort_by(|one, other| (&one.topic, one.partition).cmp(&(&other.topic, other.partition)));
         let description = v1::DescribeQueueResponse {
             group_id: cx.id.to_string(),
@@ -120,6 +153,7 @@ impl Shard {
             coordinator_id: 0,
             backlog: None,
             is_paused: queue.settings().is_paused,
+            tenants: if request.with_tenants { largest_tenants(queue) } else { Vec::new() },
         };
         Ok(QueueReply { description: Some(description), ..QueueReply::default() })
     }
@@ -174,6 +208,10 @@ impl Shard {
             ));
             names.push(name);
         }
+        if let Some(entry) = self.queues.all.get(cx.id) {
+            let own = offsets.iter().filter(|(at, _)| !follows_another_log(at.topic, cx.topics));
+            check_no_dead_records(&entry.queue, own.copied())?;
+        }
         self.open_queue(&names, client, cx)?;
         self.in_queue(cx, |entry, time| {
             entry.must_write = true;
@@ -196,7 +234,7 @@ impl Shard {
             Ok(id) => id,
             Err(refusal) => return out.replies.push((call, Err(refusal))),
         };
-        let reset = |entry: &mut Entry, time| {
+        let reset = |entry: &mut QueueEntry, time| {
             for saved in &request.offsets {
                 let Some(topic) = topics.image().topic(&saved.topic).filter(|topic| topic.is_restoring())
                 else {
@@ -222,7 +260,7 @@ impl Shard {
         };
         let reply = self.with_queue(&mut Context { id: &id, topics, now, out }, reset);
         let unknown = || Err(Refusal::new(ErrorCode::PolicyViolation, "this cluster has no such queue"));
-        self.answer_for_queue(&id, call, reply.unwrap_or_else(unknown), out);
+        self.respond_for_queue(&id, call, reply.unwrap_or_else(unknown), out);
     }
 
     /// Lets a queue forget topics.
@@ -235,7 +273,7 @@ impl Shard {
         out: &mut Output,
     ) {
         let Ok(id) = wire::group_id(&request.group_id) else { return };
-        let forget = |entry: &mut Entry, time| {
+        let forget = |entry: &mut QueueEntry, time| {
             if request.topics.iter().any(|topic| !topic.partitions.is_empty()) {
                 let message = "the group is a queue, which forgets only whole topics; name no partitions";
                 return Err(Refusal::field(ErrorCode::WrongGroupKind, "topics", message));
@@ -243,6 +281,9 @@ impl Shard {
             check_empty(entry, now)?;
             let names =
                 request.topics.iter().map(|topic| topic_name(&topic.topic)).collect::<Result<Vec<_>, _>>()?;
+            let ids = Vec::from_iter(names.iter().filter_map(|name| topics.topic(name)).map(|(id, _)| id));
+            let forgotten = entry.queue.partitions().filter(|at| ids.contains(&at.topic));
+            check_no_dead_records(&entry.queue, forgotten.map(|at| (at, 0)))?;
             let mut results = Vec::new();
             for (topic, at) in entry.queue.served().into_iter().filter(|(topic, _)| names.contains(topic)) {
                 results.push(v1::CommitResult {
@@ -258,7 +299,7 @@ impl Shard {
             Ok(Reply::DeleteOffsets(v1::DeleteOffsetsResponse { results }))
         };
         if let Some(reply) = self.with_queue(&mut Context { id: &id, topics, now, out }, forget) {
-            self.answer_for_queue(&id, call, reply, out);
+            self.respond_for_queue(&id, call, reply, out);
         }
     }
 
@@ -269,13 +310,15 @@ impl Shard {
         now: Now,
         out: &mut Output,
     ) -> Result<(), Refusal> {
-        check_empty(self.known_queue(id)?, now)?;
+        let entry = self.known_queue(id)?;
+        check_empty(entry, now)?;
+        check_no_dead_records(&entry.queue, entry.queue.partitions().map(|at| (at, 0)))?;
         let Some(entry) = self.queues.all.remove(id) else { return Ok(()) };
         for call in entry.waiters.keys() {
             self.queues.waiting.remove(call);
             out.replies.push((*call, Ok(Reply::Queue(Box::default()))));
         }
-        self.queues.sizes.replace(entry.sizes, Default::default());
+        self.queues.sizes.replace(entry.sizes, Default::default(), &mut self.queues.budget_use);
         self.queues.timers.retain(|(_, other)| other != id);
         self.timers.set(Timer::Queue(id.clone()), entry.check_at, None);
         self.queues.deletions.extend(records_of(id, entry.queue.into_deletion()));
@@ -284,29 +327,14 @@ impl Shard {
     }
 }
 
-/// Refuses the settings that an older coordinator would ignore after a failover.
-fn check_level_of_settings(value: &QueueValue, level: u16) -> Result<(), Refusal> {
-    let settings = Settings::of(&value.overrides, value.is_from_kafka);
-    for (name, is_used) in [(PAUSED, settings.is_paused), (JOB_TIMEOUT, settings.job_timeout.is_some())] {
-        if is_used && level < JOB_CONTROL_LEVEL {
-            let message = format!(
-                "{name} needs feature level {JOB_CONTROL_LEVEL}; raise it with: thalweg cluster features upgrade"
-            );
-            return Err(Refusal::field(ErrorCode::IncompatibleFeatureLevel, name, message));
-        }
-    }
-    Ok(())
-}
-
 /// Checks that a queue may forget its state.
-fn check_empty(entry: &Entry, now: Now) -> Result<(), Refusal> {
+fn check_empty(entry: &QueueEntry, now: Now) -> Result<(), Refusal> {
     let queue = &entry.queue;
     let uncopied =
         queue.served().into_iter().filter_map(|(_, at)| queue.summary(at)).any(|one| one.counts.uncopied > 0);
     if let Some(topic) = queue.settings().dead_letter_topic.as_ref().filter(|_| uncopied) {
-        let message = format!(
-            "dead records wait for their copy to {topic}; repair that topic, or unset it to drop them"
-        );
+        let message =
+            format!("dead records wait for their copy to {topic}; repair that topic, or discard them");
         return Err(Refusal::field(ErrorCode::GroupNotEmpty, "group_id", message));
     }
     match entry.workers.count(now.mono).max(entry.idle_workers()) {
@@ -317,6 +345,87 @@ fn check_empty(entry: &Entry, now: Now) -> Result<(), Refusal> {
             format!("the queue has workers ({count}); stop them first"),
         )),
     }
+}
+
+/// Checks that all servers apply the settings.
+fn check_level(value: &QueueValue, cx: &Context<'_>) -> Result<(), Refusal> {
+    if cx.topics.image().feature_level() >= QUEUE_SELECTION_LEVEL {
+        return Ok(());
+    }
+    let Some(name) = Settings::of(&value.overrides, value.is_from_kafka).selection_in_use() else {
+        return Ok(());
+    };
+    let message =
+        format!("{name} needs feature level {QUEUE_SELECTION_LEVEL}; finish the cluster's upgrade first");
+    Err(Refusal::field(ErrorCode::Unsupported, name, message))
+}
+
+fn filter_starts(queue: &Queue) -> Vec<v1::QueueFilterStart> {
+    let start_in = |(topic, at): (TopicName, TopicIdPartition)| {
+        let summary = queue.summary(at).filter(|summary| summary.start.is_some())?;
+        let partition = at.partition.get();
+        Some(v1::QueueFilterStart { topic: topic.to_string(), partition, offset: summary.filter_start })
+    };
+    queue.served().into_iter().filter_map(start_in).collect()
+}
+
+/// The priority of a topic as users see it: from 1 on, or 0 if the queue has no priorities.
+fn rank_of(queue: &Queue, topic: &TopicName) -> u32 {
+    let priority = &queue.settings().priority;
+    if priority.topics().is_empty() { 0 } else { priority.level_of(topic) as u32 + 1 }
+}
+
+fn largest_tenants(queue: &Queue) -> Vec<v1::QueueTenant> {
+    let described = |one: TenantSummary| {
+        Some(v1::QueueTenant {
+            name: None,
+            is_unnamed: one.tenant == NO_TENANT,
+            waiting: one.counts.ready,
+            locked: one.counts.locked,
+            retrying: one.counts.paused,
+            topic: queue.name_of(one.example.at)?.to_string(),
+            partition: one.example.at.partition.get(),
+            offset: one.example.offset,
+        })
+    };
+    queue.largest_tenants(MAX_DESCRIBED_TENANTS).into_iter().filter_map(described).collect()
+}
+
+/// Whether a mirror or a restore decides what a topic has, and where its queues are.
+fn follows_another_log(id: TopicId, topics: &dyn ImageTopics) -> bool {
+    topics.image().topic_by_id(id).is_some_and(|topic| {
+        topic.is_restoring() || topic.unpromoted_mirror().is_some() || topic.config.replaced_by.is_some()
+    })
+}
+
+/// Checks that these partitions have no dead records that only the queue knows, each from an offset on.
+fn check_no_dead_records(
+    queue: &Queue,
+    forgotten: impl Iterator<Item = (TopicIdPartition, i64)>,
+) -> Result<(), Refusal> {
+    let mut listed = 0;
+    let mut of_absent_topics = 0;
+    for (at, from) in forgotten {
+        match queue.name_of(at) {
+            Some(_) => listed += queue.kept_dead(at, from),
+            None => of_absent_topics += queue.kept_dead(at, from),
+        }
+    }
+    let message = if listed > 0 {
+        format!(
+            "the queue would forget dead records without a dead letter ({listed}); send them back first with \
+             `thalweg queue retry QUEUE`, or give them up with `thalweg queue discard QUEUE --all`"
+        )
+    } else if of_absent_topics > 0 {
+        format!(
+            "the queue would forget dead records of a topic that was deleted or set aside ({of_absent_topics}); \
+             they can be listed and retried only if the topic comes back; give them up with \
+             `thalweg queue discard QUEUE --all`"
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::field(ErrorCode::GroupNotEmpty, "group_id", message))
 }
 
 fn settings(value: &QueueValue) -> Vec<v1::QueueSetting> {

@@ -3,7 +3,7 @@
 use crate::shard::{Now, WriteId};
 use std::collections::VecDeque;
 use std::time::Duration;
-use thalweg_core::queue::Time;
+use thalweg_queue_rules::Time;
 
 /// The clock stops when a write has taken this long.
 const SLOW_WRITE: Duration = Duration::from_millis(200);
@@ -61,7 +61,7 @@ impl LockClock {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::Timestamp;
+    use thalweg_types::Timestamp;
 
     #[test]
     fn the_clock_stands_still_while_a_write_is_slow() {

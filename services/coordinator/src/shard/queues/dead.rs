@@ -1,21 +1,20 @@
-//! Dead records: lists, retries and discards them, and decides which letters a redrive writes (ADR 57).
+//! Dead records: lists, retries and discards them, and decides which dead letters a redrive writes
+//! (design/queues.md).
 
-use super::{Context, Entry};
+use super::{Context, QueueEntry};
+use crate::queue_messages::dead_records;
 use crate::shard::{ClientOfCall, ImageTopics, Shard, wire};
 use std::ops::Range;
 use std::time::Duration;
-use thalweg_core::group::GroupId;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::metadata::features::REDRIVE_LEVEL;
-use thalweg_core::queue::{Fate, Place, Queue, Time};
-use thalweg_core::{ErrorCode, PartitionId, TopicId, TopicName};
+use thalweg_metadata::MetadataImage;
 use thalweg_proto::internal::v1::{
     ClaimLetters, DeadLetter, FinishLetters, FinishedLetters, LetterState, LettersReply, QueueReply,
     QueuedPartition,
 };
 use thalweg_proto::v1;
+use thalweg_queue_rules::{Fate, Place, Queue, Time};
+use thalweg_types::group::GroupId;
+use thalweg_types::{PartitionId, Refusal, TopicId, TopicIdPartition, TopicName};
 
 /// The default number of ranges on a page of dead records.
 const DEFAULT_PAGE_SIZE: u32 = 1_000;
@@ -24,10 +23,10 @@ const MAX_PAGE_SIZE: u32 = 10_000;
 /// How long a claim keeps other redrives waiting at most. A broker stops writing long before.
 const TURN_DURATION: Duration = Duration::from_secs(20);
 /// How many words of 128 offsets the queues of a shard keep about their dead letters.
-const MAX_LETTER_WORDS: usize = 1_000_000;
+const MAX_DEAD_LETTER_WORDS: usize = 1_000_000;
 const ALL_OFFSETS: Range<i64> = 0..i64::MAX;
 
-/// The redrive that is writing letters of a queue.
+/// The redrive that is writing dead letters of a queue.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RedriveTurn {
     redrive_id: u64,
@@ -35,11 +34,11 @@ pub(super) struct RedriveTurn {
     until: Duration,
 }
 
-impl Entry {
+impl QueueEntry {
     /// Limits the queue to its share of the shard's memory for dead letters.
-    pub(super) fn limit_letters(&mut self, group: &GroupId, partitions_of_shard: usize) {
-        let share = MAX_LETTER_WORDS / partitions_of_shard.max(1) * self.queue.partition_count().max(1);
-        if self.queue.limit_letters(share) {
+    pub(super) fn limit_dead_letters(&mut self, group: &GroupId, partitions_of_shard: usize) {
+        let share = MAX_DEAD_LETTER_WORDS / partitions_of_shard.max(1) * self.queue.partition_count().max(1);
+        if self.queue.limit_dead_letters(share) {
             tracing::warn!(%group, "the queue has too many dead letters, and forgets the oldest");
         }
     }
@@ -66,10 +65,14 @@ impl Shard {
                 _ => 0,
             };
             if request.after.is_none() {
-                page.only_in_letters += queue.only_in_letters(at, &ALL_OFFSETS);
+                page.only_in_letters += queue.only_in_dead_letters(at, &ALL_OFFSETS);
             }
             for range in queue.dead(at, from).take(page_size + 1 - page.ranges.len()) {
-                page.ranges.push(v1::DeadRecords { topic: topic.to_string(), partition, ..range.into() });
+                page.ranges.push(v1::DeadRecords {
+                    topic: topic.to_string(),
+                    partition,
+                    ..dead_records(range)
+                });
             }
         }
         page.has_more = page.ranges.len() > page_size;
@@ -90,7 +93,7 @@ impl Shard {
             let mut reply = QueueReply::default();
             for (_, at) in readable(&entry.queue, &request.topic, request.partition, client, topics) {
                 reply.retried += entry.queue.retry_dead(at, offsets.clone(), time);
-                reply.only_in_letters += entry.queue.only_in_letters(at, &offsets);
+                reply.only_in_letters += entry.queue.only_in_dead_letters(at, &offsets);
             }
             Ok(reply)
         })
@@ -103,26 +106,29 @@ impl Shard {
         cx: &mut Context<'_>,
     ) -> Result<QueueReply, Refusal> {
         let topics = cx.topics;
-        check_level(topics.image())?;
         self.in_queue(cx, |entry, time| {
             entry.must_write = true;
             let mut reply = QueueReply::default();
             for (_, at) in readable(&entry.queue, &request.topic, request.partition, client, topics) {
                 reply.discarded += entry.queue.discard_dead(at, selected_offsets(request.offset), time);
             }
+            if request.all && request.topic.is_empty() && request.partition.is_none() {
+                for at in unserved(&entry.queue, client, topics) {
+                    reply.discarded += entry.queue.discard_dead(at, ALL_OFFSETS, time);
+                }
+            }
             Ok(reply)
         })
     }
 
     /// The reply's field `dead` lists the records that an interrupted redrive has claimed before.
-    pub(super) fn claim_letters(
+    pub(super) fn claim_dead_letters(
         &mut self,
         request: &ClaimLetters,
         cx: &mut Context<'_>,
     ) -> Result<QueueReply, Refusal> {
         let image = cx.topics.image();
-        check_level(image)?;
-        let at = letter_partition(request.partition.as_ref())?;
+        let at = dead_letter_partition(request.partition.as_ref())?;
         self.in_queue(cx, |entry, time| {
             check_dead_letter_topic(&entry.queue, request)?;
             let redrive_id = request.redrive_id;
@@ -133,26 +139,25 @@ impl Shard {
             entry.must_write = true;
             let interrupted = claimed_records(&entry.queue, &request.letters, image);
             let mut reply = LettersReply::default();
-            for letter in &request.letters {
-                reply.push_states(claim(&mut entry.queue, at, letter, image));
+            for dead_letter in &request.letters {
+                reply.push_states(claim(&mut entry.queue, at, dead_letter, image));
             }
             Ok(QueueReply { dead: Some(interrupted), ..reply_with(reply) })
         })
     }
 
-    /// It needs no turn, because the letters may have been claimed at a former owner of the shard.
-    pub(super) fn finish_letters(
+    /// It needs no turn, because the dead letters may have been claimed at a former owner of the shard.
+    pub(super) fn finish_dead_letters(
         &mut self,
         request: &FinishLetters,
         cx: &mut Context<'_>,
     ) -> Result<QueueReply, Refusal> {
         let image = cx.topics.image();
-        check_level(image)?;
         self.in_queue(cx, |entry, time| {
             entry.redrive.take_if(|turn| turn.redrive_id == request.redrive_id);
             entry.must_write = true;
             let is_gone = |id| image.topic_by_id(id).is_none() && image.deleted_topic(id).is_none();
-            entry.queue.forget_letter_topics(is_gone);
+            entry.queue.forget_dead_letter_topics(is_gone);
             let mut reply = LettersReply::default();
             for finished in &request.partitions {
                 reply.start_offsets.push(finish(&mut entry.queue, finished, image, time)?);
@@ -162,14 +167,14 @@ impl Shard {
     }
 }
 
-/// The claimed records of these letters.
+/// The claimed records of these dead letters.
 fn claimed_records(
     queue: &Queue,
-    letters: &[DeadLetter],
+    dead_letters: &[DeadLetter],
     image: &MetadataImage,
 ) -> v1::ListDeadRecordsResponse {
     let mut claimed = v1::ListDeadRecordsResponse::default();
-    for record in letters.iter().filter_map(|letter| record_of(letter, image)) {
+    for record in dead_letters.iter().filter_map(|dead_letter| record_of(dead_letter, image)) {
         if queue.is_claimed(record) {
             claimed.ranges.push(v1::DeadRecords {
                 topic: queue.name_of(record.at).map(ToString::to_string).unwrap_or_default(),
@@ -183,17 +188,26 @@ fn claimed_records(
     claimed
 }
 
-/// Returns the state of a letter in the partition `at`, and claims its record if that is dead.
-fn claim(queue: &mut Queue, at: TopicIdPartition, letter: &DeadLetter, image: &MetadataImage) -> LetterState {
-    if queue.is_handled(Place { at, offset: letter.letter_offset }) {
+/// Returns the state of a dead letter in the partition `at`, and claims its record if that is dead.
+fn claim(
+    queue: &mut Queue,
+    at: TopicIdPartition,
+    dead_letter: &DeadLetter,
+    image: &MetadataImage,
+) -> LetterState {
+    if queue.is_handled(Place { at, offset: dead_letter.letter_offset }) {
         return LetterState::Handled;
     }
-    if letter.source.as_ref().is_none_or(|source| !queue.value().topics.contains_key(source.topic.as_str())) {
+    if dead_letter
+        .source
+        .as_ref()
+        .is_none_or(|source| !queue.value().topics.contains_key(source.topic.as_str()))
+    {
         return LetterState::Foreign;
     }
-    let Some(record) = record_of(letter, image) else { return LetterState::Unspecified };
+    let Some(record) = record_of(dead_letter, image) else { return LetterState::Unspecified };
     let fate = queue.fate(record);
-    if fate == Fate::Dead && !letter.is_incomplete {
+    if fate == Fate::Dead && !dead_letter.is_incomplete {
         queue.claim(record);
     }
     match fate {
@@ -211,20 +225,20 @@ fn finish(
     image: &MetadataImage,
     time: Time,
 ) -> Result<i64, Refusal> {
-    let at = letter_partition(finished.partition.as_ref())?;
-    let start = queue.pass_letters(at, finished.handled_offset..finished.handled_end_offset);
-    for letter in &finished.written {
-        queue.redriven(Place { at, offset: letter.letter_offset }, record_of(letter, image), time);
+    let at = dead_letter_partition(finished.partition.as_ref())?;
+    let start = queue.pass_dead_letters(at, finished.handled_offset..finished.handled_end_offset);
+    for dead_letter in &finished.written {
+        queue.redriven(Place { at, offset: dead_letter.letter_offset }, record_of(dead_letter, image), time);
     }
-    for record in finished.refused.iter().filter_map(|letter| record_of(letter, image)) {
+    for record in finished.refused.iter().filter_map(|dead_letter| record_of(dead_letter, image)) {
         queue.unclaim(record);
     }
     Ok(start)
 }
 
-/// The record that a letter names. A letter without a topic id means the topic that has the name now.
-fn record_of(letter: &DeadLetter, image: &MetadataImage) -> Option<Place> {
-    let source = letter.source.as_ref()?;
+/// The record that a dead letter names. A dead letter without a topic id means the topic that has the name now.
+fn record_of(dead_letter: &DeadLetter, image: &MetadataImage) -> Option<Place> {
+    let source = dead_letter.source.as_ref()?;
     let named = image.topic(&source.topic).map(|topic| topic.id);
     let topic = topic_id(source).or(named)?;
     // The caller's rights were checked for the name, so the id must not be that of another topic.
@@ -232,14 +246,14 @@ fn record_of(letter: &DeadLetter, image: &MetadataImage) -> Option<Place> {
         return None;
     }
     let at = TopicIdPartition { topic, partition: PartitionId(source.partition) };
-    Some(Place { at, offset: letter.offset? })
+    Some(Place { at, offset: dead_letter.offset? })
 }
 
 fn topic_id(partition: &QueuedPartition) -> Option<TopicId> {
     partition.topic_id[..].try_into().ok().map(TopicId)
 }
 
-fn letter_partition(partition: Option<&QueuedPartition>) -> Result<TopicIdPartition, Refusal> {
+fn dead_letter_partition(partition: Option<&QueuedPartition>) -> Result<TopicIdPartition, Refusal> {
     let invalid = || wire::invalid("partition", "it needs the id of its topic");
     let partition = partition.ok_or_else(invalid)?;
     let topic = topic_id(partition).ok_or_else(invalid)?;
@@ -254,21 +268,23 @@ fn check_dead_letter_topic(queue: &Queue, request: &ClaimLetters) -> Result<(), 
     Err(wire::invalid("resume", "the queue's dead-letter topic has changed; begin again"))
 }
 
-/// The broker has checked the level, but this coordinator may learn of it later.
-fn check_level(image: &MetadataImage) -> Result<(), Refusal> {
-    if image.feature_level() >= REDRIVE_LEVEL {
-        return Ok(());
-    }
-    let message = format!("the coordinator does not know of feature level {REDRIVE_LEVEL} yet");
-    Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message))
-}
-
 fn reply_with(letters: LettersReply) -> QueueReply {
     QueueReply { letters: Some(letters), ..QueueReply::default() }
 }
 
 fn selected_offsets(offset: Option<i64>) -> Range<i64> {
     offset.map_or(ALL_OFFSETS, |offset| offset..offset.saturating_add(1))
+}
+
+/// The partitions that are not served, such as those of a deleted topic. Their names are not known, so the client must
+/// be allowed to read all topics of the queue.
+fn unserved(queue: &Queue, client: &ClientOfCall, topics: &dyn ImageTopics) -> Vec<TopicIdPartition> {
+    let may_read =
+        |name: &TopicName| client.reader.as_ref().is_none_or(|reader| topics.may_read(reader, name));
+    if !queue.value().topics.keys().all(may_read) {
+        return Vec::new();
+    }
+    queue.partitions().filter(|at| queue.name_of(*at).is_none()).collect()
 }
 
 /// The selected partitions, as far as the client may read them. An empty name selects all topics.

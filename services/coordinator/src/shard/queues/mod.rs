@@ -1,4 +1,4 @@
-//! The queues of a shard. `thalweg_core::queue` has their rules. This module adds the calls, the workers that wait,
+//! The queues of a shard. `thalweg_queue_rules` has their rules. This module adds the calls, the workers that wait,
 //! and the connection to the shard's log.
 //!
 //! A lock is written before its records are delivered. So locks and counts survive a failover, and a former owner of
@@ -6,6 +6,7 @@
 //! write, once for all steps.
 
 mod admin;
+mod budget;
 mod clock;
 mod dead;
 mod scan_turns;
@@ -15,6 +16,8 @@ mod tests;
 mod waiters;
 mod workers;
 
+pub use budget::QueueBudget;
+
 use super::call::{CallId, ClientOfCall, Now, Output, QueueOrder, QueueResult, Rules, WriteId};
 use super::deleted_topics::can_keep_deleted;
 use super::pending_replies::PendingReply;
@@ -22,35 +25,35 @@ use super::timers::Timer;
 use super::topics::ImageTopics;
 use super::{GroupConfig, Shard, wire};
 use crate::usage::ScarceLimit;
+use budget::BudgetUse;
 use clock::LockClock;
 use dead::RedriveTurn;
 use scan_turns::ScanTurns;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::group::GroupId;
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::metadata::features::QUEUES_LEVEL;
-use thalweg_core::queue::{Event, Order, Planning, Queue, QueueChange, QueueRecord, Time};
-use thalweg_core::{ErrorCode, TopicId, TopicName};
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::internal::v1::{QueueCall, QueueReply};
+use thalweg_queue_rules::{Event, Order, Planning, Queue, QueueChange, QueueRecord, Time};
+use thalweg_types::group::GroupId;
+use thalweg_types::{ErrorCode, Refusal, TopicId, TopicName};
 use waiters::Waiter;
 use workers::Workers;
 
 /// The most partitions of all queues of a shard.
 const MAX_PARTITIONS: usize = 20_000;
-/// From this number of ranges in all queues of a shard on, each partition gets only a few more.
-const MAX_RANGES: usize = 1_000_000;
 /// How often a queue looks for deleted records, silent workers and deleted topics.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The most skipped bytes that a worker pays for at once. A queue also skips records while it has no workers.
+const MAX_UNPAID_BYTES: u64 = 64 << 20;
 /// The versions that one queue has for its partitions.
 const VERSIONS_OF_QUEUE: u64 = 1 << 20;
 
 /// The queues of one shard.
 #[derive(Debug, Default)]
 pub(super) struct Queues {
-    all: BTreeMap<GroupId, Entry>,
+    all: BTreeMap<GroupId, QueueEntry>,
     clock: LockClock,
     /// When each queue must end its next lock or pause, by `clock`.
     timers: BTreeSet<(Duration, GroupId)>,
@@ -63,12 +66,13 @@ pub(super) struct Queues {
     /// The copies that wait until the death of their records is durable.
     copies: VecDeque<(WriteId, QueueOrder)>,
     sizes: Sizes,
+    budget_use: BudgetUse,
     last_version: u64,
 }
 
 /// A queue, and what only this coordinator knows about it.
 #[derive(Debug, Default)]
-struct Entry {
+struct QueueEntry {
     queue: Queue,
     workers: Workers,
     scan_turns: ScanTurns,
@@ -77,6 +81,8 @@ struct Entry {
     waiters: BTreeMap<CallId, Waiter>,
     /// The last reply with locks, until a broker has previewed it.
     last_locks: Option<Box<QueueReply>>,
+    /// The size of the skipped records that have not counted against a worker's quota yet.
+    unpaid_bytes: u64,
     /// Replies about the queue wait until this write is durable.
     last_write: WriteId,
     /// Whether the present step needs a write.
@@ -98,10 +104,24 @@ struct Sizes {
 }
 
 impl Sizes {
-    fn replace(&mut self, before: Sizes, after: Sizes) {
+    /// Replaces the amounts of one queue, here and in the coordinator's budget.
+    fn replace(&mut self, before: Sizes, after: Sizes, budget_use: &mut BudgetUse) {
         self.partitions = self.partitions + after.partitions - before.partitions;
         self.ranges = self.ranges + after.ranges - before.ranges;
         self.workers = self.workers + after.workers - before.workers;
+        budget_use.set(self.ranges, self.partitions);
+    }
+}
+
+impl QueueEntry {
+    /// Updates its part of the shard's sizes.
+    fn count(&mut self, of_shard: &mut Sizes, budget_use: &mut BudgetUse) {
+        let sizes = Sizes {
+            partitions: self.queue.partition_count(),
+            ranges: self.queue.range_count(),
+            workers: self.workers.weight(),
+        };
+        of_shard.replace(std::mem::replace(&mut self.sizes, sizes), sizes, budget_use);
     }
 }
 
@@ -116,14 +136,19 @@ impl Queues {
 
     /// The limits of queues that are nearly used up.
     pub(super) fn scarce_limits(&self, config: &GroupConfig) -> Vec<ScarceLimit> {
-        let check = |name, used, max, amount: fn(&Entry) -> usize| {
+        let check = |name, used, max, amount: fn(&QueueEntry) -> usize| {
             let users = self.all.iter().map(|(id, entry)| (id.as_str(), amount(entry)));
             ScarceLimit::check(name, used, max, users)
         };
         let Sizes { partitions, ranges, workers } = self.sizes;
+        let budget = self.budget_use.budget();
+        let ranges_of_coordinator =
+            check("ranges of the coordinator's queues", budget.used(), budget.limit(), |entry| {
+                entry.sizes.ranges
+            });
         let limits = [
             check("partitions of queues", partitions, MAX_PARTITIONS, |entry| entry.sizes.partitions),
-            check("ranges of queues", ranges, MAX_RANGES, |entry| entry.sizes.ranges),
+            if ranges > 0 { ranges_of_coordinator } else { None },
             check("workers", workers, config.max_members, |entry| entry.sizes.workers),
             check("waiting calls of queues", self.waiting.len(), config.max_held, |entry| {
                 entry.waiters.len()
@@ -175,7 +200,21 @@ impl Queues {
         let by_clock = now.wall.as_millis().unsigned_abs().wrapping_mul(VERSIONS_OF_QUEUE);
         self.last_version = by_clock.max(self.last_version.wrapping_add(VERSIONS_OF_QUEUE));
         let time = self.clock.time(now);
-        self.all.get_mut(id).into_iter().for_each(|entry| entry.queue.start(self.last_version, time));
+        if let Some(entry) = self.all.get_mut(id) {
+            entry.queue.start(self.last_version, time);
+        }
+    }
+
+    /// Counts a queue that was loaded. Its former owner may have had room for more records.
+    fn admit_loaded(&mut self, id: &GroupId, now: Now) {
+        let time = self.clock.time(now);
+        let Some(entry) = self.all.get_mut(id) else { return };
+        let was_scarce = self.budget_use.budget().is_scarce();
+        entry.count(&mut self.sizes, &mut self.budget_use);
+        if was_scarce {
+            entry.queue.trim_all_lookahead(self.budget_use.budget().share(), time);
+            entry.count(&mut self.sizes, &mut self.budget_use);
+        }
     }
 }
 
@@ -192,10 +231,18 @@ struct Context<'a> {
 }
 
 impl Shard {
+    /// Lets the queues of a new shard share `budget` with those of other shards.
+    #[must_use]
+    pub fn sharing(mut self, budget: Arc<QueueBudget>) -> Shard {
+        self.queues.budget_use = BudgetUse::new(budget);
+        self
+    }
+
     /// Starts the queues of the log. They serve their partitions after the first [`Shard::topics_changed`].
     pub(super) fn start_queues(&mut self, now: Now) {
         for id in Vec::from_iter(self.queues.all.keys().cloned()) {
             self.queues.start(&id, now);
+            self.queues.admit_loaded(&id, now);
         }
     }
 
@@ -228,12 +275,12 @@ impl Shard {
             Some(Step::Leave(request)) => self.leave_queue(&request, &client, cx),
             Some(Step::Heartbeat(request)) => self.queue_heartbeat(request, &client, cx),
             Some(Step::Configure(request)) => self.configure_queue(&request, &client, cx),
-            Some(Step::Describe(_)) => self.describe_queue(cx),
+            Some(Step::Describe(request)) => self.describe_queue(&request, cx),
             Some(Step::ListDead(request)) => self.list_dead(&request, &client, cx),
             Some(Step::RetryDead(request)) => self.retry_dead(&request, &client, cx),
             Some(Step::DiscardDead(request)) => self.discard_dead(&request, &client, cx),
-            Some(Step::ClaimLetters(request)) => self.claim_letters(&request, cx),
-            Some(Step::FinishLetters(request)) => self.finish_letters(&request, cx),
+            Some(Step::ClaimLetters(request)) => self.claim_dead_letters(&request, cx),
+            Some(Step::FinishLetters(request)) => self.finish_dead_letters(&request, cx),
             Some(Step::NeededOffsets(topic_id)) => self.needed_offsets(&topic_id, cx),
             Some(Step::Reset(request)) => self.reset_queue(&request, &client, cx),
             None => Err(Refusal::new(
@@ -243,7 +290,7 @@ impl Shard {
         };
         let reply = reply.map(|reply| Reply::Queue(Box::new(reply)));
         // Operators can see a queue also while the log takes no writes.
-        if is_read { out.replies.push((call, reply)) } else { self.answer_for_queue(&id, call, reply, out) }
+        if is_read { out.replies.push((call, reply)) } else { self.respond_for_queue(&id, call, reply, out) }
     }
 
     /// Takes the result of an order.
@@ -255,10 +302,18 @@ impl Shard {
         now: Now,
         out: &mut Output,
     ) {
+        // The scan may have been ordered when there was more room. The regular check scans each partition too.
+        let budget = self.queues.budget_use.budget();
+        let trim_to = budget.is_scarce().then(|| budget.share());
         self.with_queue(&mut Context { id, topics, now, out }, |entry, time| match result {
             QueueResult::Scan(order, result) => {
                 entry.scan_turns.scanned(order.at, result.as_ref().ok());
+                let skipped_bytes = result.as_ref().map_or(0, |result| result.skipped_bytes);
+                entry.unpaid_bytes = entry.unpaid_bytes.saturating_add(skipped_bytes).min(MAX_UNPAID_BYTES);
                 entry.must_write |= entry.queue.scanned(&order, result, time);
+                if let Some(share) = trim_to {
+                    entry.queue.trim_lookahead(order.at, share, time);
+                }
             }
             QueueResult::Copy(order, result) => {
                 entry.must_write |= result.is_ok();
@@ -296,8 +351,10 @@ impl Shard {
         let (room, config) = (self.queues.partition_room(), &self.config);
         let keep =
             if topics.image().was_recovered() { config.offsets_retention } else { config.image_settles * 6 };
-        let Sizes { partitions, ranges, .. } = self.queues.sizes;
-        let has_room = can_keep_deleted(partitions, MAX_PARTITIONS) && can_keep_deleted(ranges, MAX_RANGES);
+        let partitions = self.queues.sizes.partitions;
+        let budget = self.queues.budget_use.budget();
+        let has_room =
+            can_keep_deleted(partitions, MAX_PARTITIONS) && can_keep_deleted(budget.used(), budget.limit());
         let may_return =
             |topic| topics.image().was_recovered() || topics.image().deleted_topic(topic).is_some();
         let is_kept = |topic: TopicId| has_room && may_return(topic);
@@ -306,7 +363,7 @@ impl Shard {
             entry.workers.expire(now.mono);
             entry.queue.follow_topics(topics, room, time);
             entry.queue.check_logs();
-            entry.limit_letters(id, partitions);
+            entry.limit_dead_letters(id, partitions);
             // If scanned markers are deleted, the next owner must not take them for expired records.
             entry.must_write |= entry.queue.has_unwritten_cursor();
             let since = |topic| (topic, entry.absent_since.get(&topic).copied().unwrap_or(now.mono));
@@ -324,7 +381,7 @@ impl Shard {
     }
 
     /// Replies when the queue's last write is durable.
-    fn answer_for_queue(
+    fn respond_for_queue(
         &mut self,
         id: &GroupId,
         call: CallId,
@@ -335,18 +392,12 @@ impl Shard {
         self.replies.add(after, PendingReply { call, reply, member: None }, out);
     }
 
-    fn known_queue(&self, id: &GroupId) -> Result<&Entry, Refusal> {
+    fn known_queue(&self, id: &GroupId) -> Result<&QueueEntry, Refusal> {
         self.queues.all.get(id).ok_or_else(|| unknown_queue(id))
     }
 
     /// Checks that a queue can be created.
-    fn check_new_queue(&self, topics: &dyn ImageTopics) -> Result<(), Refusal> {
-        if topics.image().feature_level() < QUEUES_LEVEL {
-            let message = format!(
-                "queues need feature level {QUEUES_LEVEL}; raise it with: thalweg cluster features upgrade"
-            );
-            return Err(Refusal::new(ErrorCode::IncompatibleFeatureLevel, message));
-        }
+    fn check_new_queue(&self) -> Result<(), Refusal> {
         if self.groups.len() + self.queues.all.len() >= self.config.max_groups {
             let message = format!(
                 "the queue's shard has {} groups; delete one, or use another id",
@@ -366,9 +417,9 @@ impl Shard {
     ) -> Result<(), Refusal> {
         let is_new = !self.queues.all.contains_key(cx.id);
         if is_new {
-            self.check_new_queue(cx.topics)?;
+            self.check_new_queue()?;
             let queue = Queue::new(client.rules == Rules::Kafka);
-            self.queues.all.insert(cx.id.clone(), Entry { queue, ..Entry::default() });
+            self.queues.all.insert(cx.id.clone(), QueueEntry { queue, ..QueueEntry::default() });
             self.queues.start(cx.id, cx.now);
         }
         let (room, time) = (self.queues.partition_room(), self.queues.clock.time(cx.now));
@@ -385,17 +436,25 @@ impl Shard {
 
     /// Takes a step in a queue. Then gives records to the calls that wait, and outputs the write and the orders that
     /// have become necessary. `None` if there is no such queue.
-    fn with_queue<T>(&mut self, cx: &mut Context<'_>, step: impl FnOnce(&mut Entry, Time) -> T) -> Option<T> {
+    fn with_queue<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        step: impl FnOnce(&mut QueueEntry, Time) -> T,
+    ) -> Option<T> {
         let (queues, id) = (&mut self.queues, cx.id);
         let time = queues.clock.time(cx.now);
         let entry = queues.all.get_mut(id)?;
-        entry.queue.set_feature_level(cx.topics.image().feature_level());
         let result = step(entry, time);
         let served = entry.serve_waiters(time);
+        entry.count(&mut queues.sizes, &mut queues.budget_use);
+        let budget = queues.budget_use.budget();
         let planning = Planning {
             // Records that wait for their key must leave room for other queues.
-            has_idle_worker: !entry.waiters.is_empty() && queues.sizes.ranges < MAX_RANGES / 2,
-            is_shard_full: queues.sizes.ranges >= MAX_RANGES,
+            has_idle_worker: !entry.waiters.is_empty() && !budget.is_scarce(),
+            is_budget_full: budget.is_full(),
+            share: Some(budget.share()),
+            has_room_to_choose: budget.has_room_to_choose(),
+            has_room_to_count: budget.has_room_to_count(),
         };
         let orders = entry.queue.take_orders(planning, time);
         let orders = entry.orders_to_send(orders, served.len(), cx.topics);
@@ -429,12 +488,7 @@ impl Shard {
             );
         }
 
-        let sizes = Sizes {
-            partitions: entry.queue.partition_count(),
-            ranges: entry.queue.range_count(),
-            workers: entry.workers.weight(),
-        };
-        queues.sizes.replace(std::mem::replace(&mut entry.sizes, sizes), sizes);
+        entry.count(&mut queues.sizes, &mut queues.budget_use);
         let wake = entry.queue.next_wake();
         if wake != entry.timer_at {
             std::mem::replace(&mut entry.timer_at, wake)
@@ -448,11 +502,11 @@ impl Shard {
         Some(result)
     }
 
-    /// Like [`with_queue`](Self::with_queue), for a step that answers a call.
+    /// Like [`with_queue`](Self::with_queue), for a step that responds to a call.
     fn in_queue(
         &mut self,
         cx: &mut Context<'_>,
-        step: impl FnOnce(&mut Entry, Time) -> Result<QueueReply, Refusal>,
+        step: impl FnOnce(&mut QueueEntry, Time) -> Result<QueueReply, Refusal>,
     ) -> Result<QueueReply, Refusal> {
         self.with_queue(cx, step).unwrap_or_else(|| Err(unknown_queue(cx.id)))
     }

@@ -2,16 +2,16 @@
 //!
 //! A record is read twice: to list it, and to deliver it. It is downloaded only once if the leader's cache
 //! still has it at the delivery. So only a few partitions have a turn, and each lists further records only
-//! when the previous ones are delivered.
+//! when the previous ones are delivered. Fair queues and urgent topics cannot wait for that, and may download twice.
 
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::queue::{Order, Queue, ScanFrom, ScanOrder, ScanResult};
+use thalweg_metadata::MetadataImage;
+use thalweg_queue_rules::{Order, Queue, ScanFrom, ScanOrder, ScanResult};
+use thalweg_types::TopicIdPartition;
 
 /// How many partitions of one queue have a turn at the same time.
 const TURNS: usize = 4;
@@ -45,14 +45,14 @@ impl ScanTurns {
     /// Keeps an order that needs a turn. Otherwise returns the order to send now.
     pub(super) fn admit(&mut self, order: Order, queue: &Queue, image: &MetadataImage) -> Option<Order> {
         let Order::Scan(scan) = order else { return Some(order) };
-        let is_uploaded = lists_uploaded_records(&scan, image);
-        self.admit_scan(scan, is_uploaded, queue)
+        let needs_turn = lists_uploaded_records(&scan, image) && !queue.scans_early(scan.at);
+        self.admit_scan(scan, needs_turn, queue)
     }
 
-    fn admit_scan(&mut self, scan: ScanOrder, is_uploaded: bool, queue: &Queue) -> Option<Order> {
+    fn admit_scan(&mut self, scan: ScanOrder, needs_turn: bool, queue: &Queue) -> Option<Order> {
         // An earlier scan is for an outdated version of the partition.
         self.held.remove(&scan.at);
-        if !is_uploaded {
+        if !needs_turn {
             return Some(Order::Scan(scan));
         }
         match queue.summary(scan.at) {

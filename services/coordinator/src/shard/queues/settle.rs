@@ -1,18 +1,17 @@
 //! Settlements, and the end of the locks of a worker that leaves.
 
 use super::workers::unknown_member;
-use super::{Context, Entry};
+use super::{Context, QueueEntry};
 use crate::shard::apply::millis;
 use crate::shard::{ClientOfCall, Rules, Shard, wire};
 use std::ops::Range;
 use std::time::Duration;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::queue::{Holder, LOCK_DURATIONS, MAX_PAUSE, Outcome, Owner, Settled, Time};
-use thalweg_core::{ErrorCode, PartitionId};
 use thalweg_proto::internal::v1::leave_queue::Locks;
 use thalweg_proto::internal::v1::{self as internal, QueueReply, Undelivered};
 use thalweg_proto::v1;
+use thalweg_queue_rules::{Outcome, Owner, Settled, Time};
+use thalweg_types::queue::{Holder, LOCK_DURATIONS, MAX_PAUSE};
+use thalweg_types::{ErrorCode, PartitionId, Refusal, TopicIdPartition};
 
 /// The most ranges of records that the settlements of one call may cover.
 const MAX_SETTLED_RANGES: usize = 300_000;
@@ -24,7 +23,7 @@ pub(super) fn holder(internal::LockHolder { worker, session }: internal::LockHol
 }
 
 /// Gives back the records of locks that have reached no worker.
-pub(super) fn abandon(entry: &mut Entry, ids: Range<u64>, time: Time) {
+pub(super) fn abandon(entry: &mut QueueEntry, ids: Range<u64>, time: Time) {
     entry.stop_serving(|waiting| ids.contains(&waiting.lock_id));
     entry.must_write |= entry.queue.end_locks(|id, _| ids.contains(&id), Outcome::Return, time);
 }
@@ -78,7 +77,7 @@ impl Shard {
                 if is_done {
                     return Ok(());
                 }
-                // Kafka's protocol has other answers for offsets before and behind those that the queue knows.
+                // Kafka's protocol has other responses for offsets before and behind those that the queue knows.
                 match request.holder.and_then(|_| entry.queue.summary(at)) {
                     Some(known) if known.start.is_some_and(|start| offsets.end <= start) => Ok(()),
                     Some(known) if offsets.end > known.scanned => {

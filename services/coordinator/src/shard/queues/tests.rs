@@ -1,24 +1,21 @@
 //! The rules that a shard adds to a queue: durability, failover, waiting calls, retries and limits.
 
+mod budget;
 mod claims;
 mod job_control;
 mod sharing;
 
+use crate::config::GroupConfig;
 use crate::shard::tests::{Rig, commit};
 use crate::shard::{
-    CallId, ClusterTopics, GroupConfig, ImageTopics, Now, Output, QueueResult, Shard, ShardCall,
+    CallId, ClusterTopics, ImageTopics, Now, Output, QueueBudget, QueueResult, Shard, ShardCall,
 };
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::group::GroupId;
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::metadata::deleted::{Deletion, GracePeriod};
-use thalweg_core::metadata::features::{self, QUEUES_LEVEL};
-use thalweg_core::metadata::{Command, dry_run};
-use thalweg_core::queue::settings::DEAD_LETTER_TOPIC;
-use thalweg_core::queue::{CopyOrder, Order, QueueRecord, ScanFrom, ScanOrder, ScanResult, Scanned};
-use thalweg_core::{ErrorCode, PartitionId};
+use thalweg_metadata::deleted::{Deletion, GracePeriod};
+use thalweg_metadata::{Command, dry_run};
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::leave_queue::Locks;
 use thalweg_proto::internal::v1::queue_call::Step;
@@ -26,6 +23,10 @@ use thalweg_proto::internal::v1::{
     LeaveQueue, LockHolder, LockRecords, QueueCall, QueueHeartbeat, QueueReply, SettleRecords,
 };
 use thalweg_proto::v1;
+use thalweg_queue_rules::{CopyOrder, Order, QueueRecord, ScanFrom, ScanOrder, ScanResult, Scanned};
+use thalweg_types::group::GroupId;
+use thalweg_types::queue::settings::DEAD_LETTER_TOPIC;
+use thalweg_types::{ErrorCode, PartitionId, Refusal};
 
 const QUEUE: &str = "q";
 const TOPIC: &str = "t";
@@ -45,6 +46,10 @@ struct Fixture {
     is_log_stalled: bool,
     /// The end offset of the partition.
     end: i64,
+    /// The number of keys that the records have in turn, if they have keys.
+    keys: Option<u32>,
+    /// The budget of the coordinator that loads the shard next.
+    budget: Arc<QueueBudget>,
     /// The scan that waits for new records.
     scan: Option<ScanOrder>,
     copies: Vec<CopyOrder>,
@@ -55,8 +60,7 @@ struct Fixture {
 impl Fixture {
     /// A shard without queues, and a partition with this number of records.
     fn new(records: i64) -> Fixture {
-        let mut rig = Rig::new(1);
-        rig.raise_feature_level(QUEUES_LEVEL);
+        let rig = Rig::new(1);
         Fixture {
             shard: rig.shard,
             topics: rig.topics,
@@ -64,6 +68,8 @@ impl Fixture {
             log: Vec::new(),
             is_log_stalled: false,
             end: records,
+            keys: None,
+            budget: Arc::default(),
             scan: None,
             copies: Vec::new(),
             replies: BTreeMap::new(),
@@ -84,7 +90,7 @@ impl Fixture {
         self.process(out);
     }
 
-    /// Sends a call that must be answered at once.
+    /// Sends a call that must get its response at once.
     fn ask(&mut self, call: ShardCall) -> Result<QueueReply, ErrorCode> {
         let id = self.send(call);
         self.reply(id)
@@ -138,9 +144,25 @@ impl Fixture {
             return;
         }
         let mut result = ScanResult { next: self.end, is_at_end: true, ..ScanResult::default() };
-        if from < self.end {
+        if let Some(keys) = self.keys {
+            result.next = self.end.min(from + i64::from(scan.max_records));
+            result.is_at_end = result.next == self.end;
+            result.records.extend((from..result.next).map(|offset| Scanned {
+                offsets: offset..offset + 1,
+                key: Some(offset as u32 % keys),
+                tenant: offset as u32 % keys,
+                timestamp: self.now.wall,
+                record_bytes: 100,
+            }));
+        } else if from < self.end {
             let offsets = from..self.end;
-            result.records.push(Scanned { offsets, key: None, timestamp: self.now.wall, record_bytes: 100 });
+            result.records.push(Scanned {
+                offsets,
+                key: None,
+                tenant: 0,
+                timestamp: self.now.wall,
+                record_bytes: 100,
+            });
         }
         self.send(ShardCall::QueueResult(GroupId::new(QUEUE).unwrap(), QueueResult::Scan(scan, Ok(result))));
     }
@@ -179,14 +201,19 @@ impl Fixture {
 
     /// Lets another coordinator load the shard from the durable records.
     fn fail_over(&mut self) {
-        self.shard = Shard::new(PartitionId(0), GroupConfig::default());
+        self.load();
+        self.pass(0);
+    }
+
+    /// Like [`Fixture::fail_over`], but the shard does not follow its topics yet.
+    fn load(&mut self) {
+        self.shard = Shard::new(PartitionId(0), GroupConfig::default()).sharing(Arc::clone(&self.budget));
         for record in &self.log {
             let (key, value) = record.clone().encode();
             self.shard.replay(&key, value.as_deref()).unwrap();
         }
         self.shard.start(self.now);
         self.scan = None;
-        self.pass(0);
     }
 }
 
@@ -348,7 +375,6 @@ fn locks_and_settlements_survive_a_failover() {
 #[test]
 fn a_queue_continues_in_an_undeleted_topic() {
     let mut fixture = Fixture::new(2);
-    fixture.change_metadata(&features::finalize(fixture.topics.image(), features::UNDELETE_LEVEL));
     fixture.send(lock(1));
     assert_eq!(failure(fixture.ask(settle(1, 0, v1::Outcome::Accept))), None);
     let topic = fixture.topics.image().topic(TOPIC).cloned().unwrap();
@@ -415,13 +441,6 @@ fn a_queue_and_a_consumer_group_cannot_share_an_id() {
     let mut with_group = Fixture::new(0);
     with_group.send(commit);
     assert_eq!(with_group.ask(lock(1)), Err(ErrorCode::WrongGroupKind));
-}
-
-#[test]
-fn a_queue_needs_its_feature_level() {
-    let mut rig = Rig::new(1);
-    rig.raise_feature_level(QUEUES_LEVEL - 1);
-    assert_eq!(rig.ask(lock(1)).unwrap_err().code, ErrorCode::IncompatibleFeatureLevel);
 }
 
 #[test]

@@ -1,19 +1,18 @@
 //! The calls that wait for records. The oldest gets the next ones, but only its share of a small batch.
 
 use super::settle::{abandon, holder};
-use super::{Context, Entry, topic_name};
-use crate::queues::orders::STORAGE_ERROR;
+use super::{Context, QueueEntry, topic_name};
+use crate::queue_messages::STORAGE_ERROR;
 use crate::shard::apply::millis;
 use crate::shard::timers::Timer;
 use crate::shard::{CallId, ClientOfCall, ImageTopics, Now, Output, Rules, Shard};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::queue::{Grant, LOCK_DURATIONS, LockRequest, MAX_RECORDS, MAX_WAIT, Order, Queue, Time};
-use thalweg_core::{ErrorCode, TopicId, TopicName};
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::{self as internal, QueueReply};
+use thalweg_queue_rules::{Grant, LockRequest, Order, Queue, Time};
+use thalweg_types::queue::{LOCK_DURATIONS, MAX_RECORDS, MAX_WAIT};
+use thalweg_types::{ErrorCode, Refusal, TopicId, TopicIdPartition, TopicName};
 
 /// How long a call waits at least while a scan may be about to find records for it.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -59,7 +58,7 @@ impl Waiter {
     }
 
     fn reply(&self, queue: &Queue, grants: Vec<Grant>) -> QueueReply {
-        let range = |range: thalweg_core::queue::LockedRange| internal::LockedRange {
+        let range = |range: thalweg_queue_rules::LockedRange| internal::LockedRange {
             offset: range.offsets.start,
             end_offset: range.offsets.end,
             delivery_count: range.deliveries.into(),
@@ -81,7 +80,7 @@ impl Waiter {
     }
 }
 
-impl Entry {
+impl QueueEntry {
     /// Gives no records to calls whose caller is gone. Their cancellation may come a moment later.
     pub(super) fn stop_serving(&mut self, is_gone: impl Fn(&LockRequest) -> bool) {
         self.waiters
@@ -129,7 +128,9 @@ impl Entry {
                 LockRequest { max_records: self.share_of(*call, waiter, served.len()), ..waiter.request };
             let grants = self.queue.lock(request, |at| waiter.wants(at), time);
             if !grants.is_empty() {
-                served.push((*call, waiter.until, waiter.reply(&self.queue, grants)));
+                let skipped_bytes = std::mem::take(&mut self.unpaid_bytes);
+                let reply = QueueReply { skipped_bytes, ..waiter.reply(&self.queue, grants) };
+                served.push((*call, waiter.until, reply));
             }
         }
         served.iter().for_each(|(call, ..)| drop(self.waiters.remove(call)));
@@ -249,9 +250,11 @@ impl Shard {
             .find_map(|(_, problem)| problem.strip_prefix(STORAGE_ERROR))
             .unwrap_or_default()
             .to_owned();
-        let reply = QueueReply { limit, storage_error, ..waiter.reply(&entry.queue, Vec::new()) };
+        let skipped_bytes = std::mem::take(&mut entry.unpaid_bytes);
+        let reply =
+            QueueReply { limit, storage_error, skipped_bytes, ..waiter.reply(&entry.queue, Vec::new()) };
         self.forget_waiter(call);
-        self.answer_for_queue(&id, call, Ok(Reply::Queue(Box::new(reply))), out);
+        self.respond_for_queue(&id, call, Ok(Reply::Queue(Box::new(reply))), out);
     }
 
     /// Lets a call wait no longer, without a reply. Returns whether it was waiting for records.

@@ -7,13 +7,13 @@ use crate::shard::{ClientOfCall, ImageTopics, Rules, Shard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::access::{OWNED_BY_OTHER, Reader};
-use thalweg_core::group::target::topics_hash;
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::queue::{Holder, Queue};
-use thalweg_core::{ErrorCode, TopicId, TopicName};
+use thalweg_group_rules::target::topics_hash;
 use thalweg_proto::internal::v1::{QueueHeartbeat, QueueReply};
 use thalweg_proto::v1;
+use thalweg_queue_rules::Queue;
+use thalweg_types::access::{OWNED_BY_OTHER, Reader};
+use thalweg_types::queue::Holder;
+use thalweg_types::{ErrorCode, Refusal, TopicId, TopicName};
 
 /// So many topics of a worker count like one more worker.
 const TOPICS_OF_ONE_WEIGHT: usize = 8;
@@ -131,7 +131,7 @@ impl Shard {
             let heartbeat = is_from_kafka.then(|| {
                 let assignment = worker.assignment(topics);
                 worker.assignment_hash = Some(topics_hash(&assignment));
-                // Stay within one epoch of the member, which may not have got the last answer.
+                // Stay within one epoch of the member, which may not have got the last response.
                 if worker.assignment_hash != known_hash
                     && (request.member_epoch == epoch || request.member_epoch == 0)
                 {

@@ -78,7 +78,7 @@ fn a_description_shortens_long_subscriptions() {
     rig.call(joining(&Client::new("g", "a"), names, ""));
     rig.commit_outside("h", &[(0, 7)]);
     let described = |rig: &mut Rig, call: ShardCall| match rig.ask(call).unwrap() {
-        Reply::DescribeGroup(mut answer) => answer.groups.remove(0).group.unwrap(),
+        Reply::DescribeGroup(mut response) => response.groups.remove(0).group.unwrap(),
         other => panic!("{other:?}"),
     };
     let group = v1::DescribeGroupsRequest { group_ids: vec!["g".to_owned()] };

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// The answer to a heartbeat.
+/// The response to a heartbeat.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::shard) struct Told {
     pub(super) epoch: i32,
@@ -20,7 +20,7 @@ pub(in crate::shard) struct Client {
     pub(super) has: BTreeSet<(TopicId, i32)>,
     pub(super) session_ms: u32,
     pub(super) rebalance_ms: u32,
-    /// Whether the last answer contained an assignment, so that the next heartbeat reports the partitions.
+    /// Whether the last response contained an assignment, so that the next heartbeat reports the partitions.
     pub(super) says: bool,
 }
 
@@ -78,7 +78,7 @@ impl Client {
         rig.call(ShardCall::Heartbeat { request: self.request(wait), client: "h".into() })
     }
 
-    /// Handles the answer, if there is one. Releases revoked partitions at once.
+    /// Handles the response, if there is one. Releases revoked partitions at once.
     pub(super) fn hear(&mut self, rig: &mut Rig, call: CallId) -> Option<Result<Told, ErrorCode>> {
         let reply = rig.take(call)?;
         Some(self.heard(reply))
@@ -95,7 +95,7 @@ impl Client {
         Ok(told)
     }
 
-    /// Sends a heartbeat that is answered at once.
+    /// Sends a heartbeat that gets its response at once.
     pub(super) fn beat(&mut self, rig: &mut Rig) -> Result<Told, ErrorCode> {
         let call = self.send(rig, 0);
         self.hear(rig, call).expect("an answer at once")
@@ -143,15 +143,15 @@ impl Client {
 
 pub(super) fn told(reply: Result<Reply, Refusal>) -> Result<Told, ErrorCode> {
     match reply.map_err(|refusal| refusal.code)? {
-        Reply::Heartbeat(answer) => {
-            let assignment = answer.assignment.map(|assignment| {
+        Reply::Heartbeat(response) => {
+            let assignment = response.assignment.map(|assignment| {
                 let flat = |topic: &v1::TopicPartitions| {
                     let id = TopicId(topic.topic_id.as_ref().try_into().unwrap());
                     topic.partitions.iter().map(move |partition| (id, *partition)).collect::<Vec<_>>()
                 };
                 assignment.topics.iter().flat_map(flat).collect()
             });
-            Ok(Told { epoch: answer.member_epoch, assignment })
+            Ok(Told { epoch: response.member_epoch, assignment })
         }
         other => panic!("{other:?}"),
     }

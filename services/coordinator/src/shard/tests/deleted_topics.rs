@@ -1,7 +1,7 @@
 //! The offsets of topics that are deleted and undeleted.
 
 use super::*;
-use thalweg_core::metadata::deleted::{Deletion, GracePeriod};
+use thalweg_metadata::deleted::{Deletion, GracePeriod};
 
 /// Deletes "t" with a grace period, and returns its id.
 fn delete(rig: &mut Rig) -> TopicId {
@@ -18,7 +18,6 @@ fn undelete(rig: &mut Rig, id: TopicId) {
 /// A group with offsets in both partitions of "t".
 fn start(max_offsets: usize) -> Rig {
     let mut rig = Rig::with(2, GroupConfig { max_offsets, ..GroupConfig::default() });
-    rig.raise_feature_level(features::UNDELETE_LEVEL);
     rig.commit_outside("g", &[(0, 5), (1, 6)]);
     rig
 }

@@ -140,7 +140,7 @@ fn catalogue_24_a_compacted_log_with_orphan_tombstones_is_the_same_group() {
     assert_eq!(load(&orphans, &rig.config, rig.now).groups().len(), 0);
     let mut shard = Shard::new(PartitionId(0), GroupConfig::default());
     let (key, value) =
-        thalweg_core::group::lease_marker(thalweg_core::LeaseEpoch(1), thalweg_core::CoordinatorId(1));
+        thalweg_types::shard::lease_marker(thalweg_types::LeaseEpoch(1), thalweg_types::CoordinatorId(1));
     assert_eq!(shard.replay(&key, Some(&value)), Ok(()), "a marker is passed over");
     assert!(shard.replay(&[0, 1, 0], None).is_err(), "damage is not");
 }

@@ -1,6 +1,7 @@
 //! Large groups. The times are printed, not checked. Run with `--release -- --nocapture`.
 
 use super::*;
+use thalweg_group_rules::assignor;
 
 /// The number of members, over 1,000 partitions, each with a held heartbeat. Fewer in a debug build.
 const MEMBERS: usize = if cfg!(debug_assertions) { 150 } else { 1_000 };
@@ -30,7 +31,7 @@ impl Crowd {
         self.heartbeats += 1;
     }
 
-    /// All clients handle their answers and report their partitions, until there are no more answers.
+    /// All clients handle their responses and report their partitions, until there are no more responses.
     fn talk(&mut self) {
         while let Some(call) = self.rig.replies.keys().next().copied() {
             let Some(who) = self.calls.remove(&call) else {
@@ -51,7 +52,7 @@ impl Crowd {
     }
 }
 
-use thalweg_core::group::GroupState;
+use thalweg_group_rules::GroupState;
 
 #[test]
 fn a_thousand_members_join_at_once_and_one_leaves() {
@@ -150,7 +151,8 @@ impl ClearIfLong for Vec<(WriteId, Vec<ShardRecord>)> {
 
 #[test]
 fn members_that_want_different_topics_are_assigned_too() {
-    use thalweg_core::group::{Assignor, Subscriber, TopicSpec};
+    use thalweg_group_rules::{Subscriber, TopicSpec};
+    use thalweg_types::group::Assignor;
     let clock = std::time::Instant::now;
     let spec = |name: &str| TopicSpec { name: name.into(), racks: vec![BTreeSet::new(); MEMBERS] };
     let (one, two) = (TopicId([1; 16]), TopicId([2; 16]));
@@ -165,7 +167,7 @@ fn members_that_want_different_topics_are_assigned_too() {
         .collect();
     for what in ["from nothing", "again", "after a fifth left"] {
         let real = clock();
-        let assignment = Assignor::Uniform.assign(&members, &topics);
+        let assignment = assignor::assign(Assignor::Uniform, &members, &topics);
         println!("{} unlike members, {what}: {:?}", members.len(), real.elapsed());
         assert_eq!(assignment.values().map(BTreeSet::len).sum::<usize>(), 2 * MEMBERS);
         for (id, got) in assignment {
@@ -183,7 +185,7 @@ fn members_that_want_different_topics_are_assigned_too() {
     let everything: BTreeSet<_> = members.values().flat_map(|member| member.held.iter().copied()).collect();
     newcomers.values_mut().for_each(|member| member.held.clear());
     newcomers.values_mut().next().unwrap().held = everything;
-    let assignment = Assignor::Uniform.assign(&newcomers, &topics);
+    let assignment = assignor::assign(Assignor::Uniform, &newcomers, &topics);
     println!("all of one member's partitions dealt out: {:?}", real.elapsed());
     assert!(!one.is_empty() && assignment.values().map(BTreeSet::len).max().unwrap() <= 3);
 }

@@ -15,14 +15,14 @@ fn members_share_partitions_and_surplus_members_have_none() {
     counts.sort_unstable();
     assert_eq!(counts, [0, 0, 0, 1, 1]);
     assert_eq!(rig.state("g"), v1::GroupState::Stable);
-    // A heartbeat without changes gets the same answer, and nothing is written.
+    // A heartbeat without changes gets the same response, and nothing is written.
     let written = rig.shard.written();
     assert_eq!(clients[0].beat(&mut rig).map(|told| told.epoch), Ok(clients[0].epoch));
     assert_eq!(rig.shard.written(), written, "a heartbeat that changes nothing writes nothing");
 }
 
 #[test]
-fn a_first_member_is_answered_with_its_partitions_and_a_real_epoch() {
+fn a_first_member_gets_its_partitions_and_a_real_epoch() {
     let mut rig = Rig::new(3);
     let mut a = Client::new("g", "a");
     let call = a.send(&mut rig, 0);
@@ -81,8 +81,8 @@ fn a_member_that_does_not_release_partitions_in_time_is_removed() {
     for _ in 0..4 {
         rig.pass(1_000);
         let call = a.send(&mut rig, 0);
-        let answer = client::told(rig.take(call).unwrap()).unwrap();
-        assert_eq!(answer.epoch, a.epoch, "it stays at its epoch");
+        let response = client::told(rig.take(call).unwrap()).unwrap();
+        assert_eq!(response.epoch, a.epoch, "it stays at its epoch");
         b.beat(&mut rig).unwrap();
         assert!(b.has.is_empty());
     }
@@ -281,7 +281,7 @@ fn a_member_that_joins_again_keeps_its_partitions_and_fences_its_former_epoch() 
     let (former, others) = (a.clone(), b.has.clone());
     let first = former.partitions()[0];
     assert_eq!(former.commit(&mut rig, &[(first, 100)]), Ok(vec![None]));
-    // Send it twice, because the first answer may be lost. The second one is held only until the assignment
+    // Send it twice, because the first response may be lost. The second one is held only until the assignment
     // is computed.
     a.epoch = 0;
     a.has.clear();
@@ -309,14 +309,14 @@ fn a_member_that_joins_again_keeps_its_partitions_and_fences_its_former_epoch() 
 }
 
 #[test]
-fn answers_state_the_session_timeout() {
+fn responses_state_the_session_timeout() {
     let mut rig = Rig::new(1);
     let mut stated = |id: &str, session_timeout_ms| {
         let request = v1::HeartbeatRequest { session_timeout_ms, ..Client::new("g", id).request(0) };
         let call = rig.call(ShardCall::Heartbeat { request, client: "h".into() });
         rig.pass(100);
         match rig.take(call) {
-            Some(Ok(Reply::Heartbeat(answer))) => answer.session_timeout_ms,
+            Some(Ok(Reply::Heartbeat(response))) => response.session_timeout_ms,
             other => panic!("{other:?}"),
         }
     };
@@ -370,7 +370,7 @@ fn errors_of_invalid_heartbeats_name_the_field() {
 
 #[test]
 fn the_matches_of_a_pattern_follow_the_topics() {
-    use thalweg_core::group::TopicLookup;
+    use thalweg_group_rules::TopicLookup;
 
     let mut rig = Rig::new(1);
     let matching = |rig: &Rig| rig.topics.matching("t.*").iter().map(ToString::to_string).collect::<Vec<_>>();

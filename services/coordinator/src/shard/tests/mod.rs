@@ -15,14 +15,17 @@ mod waits;
 use super::*;
 use client::Client;
 use std::collections::BTreeSet;
-use thalweg_core::config::Overrides;
-use thalweg_core::metadata::command::{
-    BrokerRef, Command, CreatePartitions, CreateTopic, DeleteTopic, InitCluster, PlacementSpec,
-    RegisterBroker, TopicRef,
+use thalweg_metadata::apply;
+use thalweg_metadata::command::{
+    BeginRecovery, BrokerRef, Command, CreatePartitions, CreateTopic, DeleteTopic, InitCluster,
+    PlacementSpec, Recovery, RegisterBroker, TopicRef,
 };
-use thalweg_core::metadata::{Endpoint, apply, features};
-use thalweg_core::{BrokerId, ClusterId, ErrorCode, MetadataVersion, Timestamp, TopicId, TopicName};
 use thalweg_proto::v1;
+use thalweg_types::config::Overrides;
+use thalweg_types::feature_level::FEATURE_LEVEL;
+use thalweg_types::{
+    BrokerId, ClusterId, Endpoint, ErrorCode, MetadataVersion, Timestamp, TopicId, TopicName,
+};
 
 pub(super) struct Rig {
     pub(super) shard: Shard,
@@ -50,7 +53,7 @@ impl Rig {
 
     pub(super) fn with(partitions: i32, config: GroupConfig) -> Rig {
         let mut image = MetadataImage::new();
-        let init = InitCluster { cluster_id: ClusterId("c".into()), feature_level: 1 };
+        let init = InitCluster { cluster_id: ClusterId("c".into()), feature_level: FEATURE_LEVEL };
         run(&mut image, Command::InitCluster(init));
         let broker = RegisterBroker {
             id: BrokerId(1),
@@ -124,10 +127,6 @@ impl Rig {
         self.command(Command::DeleteTopic(DeleteTopic { topic }));
     }
 
-    pub(super) fn raise_feature_level(&mut self, level: u16) {
-        self.command(features::finalize(&self.image, level));
-    }
-
     /// Changes the metadata and informs the shard at once.
     fn command(&mut self, command: Command) {
         run(&mut self.image, command);
@@ -145,10 +144,6 @@ impl Rig {
 
     /// Lets the metadata lose a topic, as a restore of the controllers does.
     pub(super) fn set_aside(&mut self, topic: &str) {
-        use thalweg_core::metadata::command::{BeginRecovery, BrokerRef, FinalizeFeatureLevel, Recovery};
-        let brokers = self.image.brokers().map(|one| BrokerRef { id: one.id, epoch: one.epoch }).collect();
-        let level = FinalizeFeatureLevel { level: 3, brokers, coordinators: Vec::new() };
-        self.command(Command::FinalizeFeatureLevel(level));
         self.delete_unseen(topic);
         let now = self.image.version();
         let begin = BeginRecovery { outdated: now, parted: now, skip_producer_ids: 0, configs: Vec::new() };
@@ -178,7 +173,7 @@ impl Rig {
         id
     }
 
-    /// Sends a call that must be answered at once.
+    /// Sends a call that must get its response at once.
     pub(super) fn ask(&mut self, call: ShardCall) -> Result<Reply, Refusal> {
         let id = self.call(call);
         self.take(id).expect("an answer at once")
@@ -263,7 +258,7 @@ impl Rig {
     pub(super) fn state(&mut self, group: &str) -> v1::GroupState {
         let request = v1::DescribeGroupsRequest { group_ids: vec![group.to_owned()] };
         match self.ask(ShardCall::DescribeGroup(request)) {
-            Ok(Reply::DescribeGroup(answer)) => answer.groups[0].group.as_ref().unwrap().state(),
+            Ok(Reply::DescribeGroup(response)) => response.groups[0].group.as_ref().unwrap().state(),
             other => panic!("{other:?}"),
         }
     }
@@ -284,7 +279,9 @@ impl Rig {
 
 pub(super) fn offsets(reply: Reply) -> Vec<(i32, i64)> {
     match reply {
-        Reply::FetchOffsets(answer) => answer.offsets.iter().map(|at| (at.partition, at.offset)).collect(),
+        Reply::FetchOffsets(response) => {
+            response.offsets.iter().map(|at| (at.partition, at.offset)).collect()
+        }
         other => panic!("{other:?}"),
     }
 }
@@ -297,9 +294,9 @@ pub(super) fn read(request: v1::FetchOffsetsRequest) -> ShardCall {
 /// The result of a commit for each partition.
 pub(super) fn results(reply: Result<Reply, Refusal>) -> Result<Vec<Option<ErrorCode>>, ErrorCode> {
     match reply.map_err(|refusal| refusal.code)? {
-        Reply::CommitOffsets(answer) | Reply::CommitTransactionOffsets(answer) => {
+        Reply::CommitOffsets(response) | Reply::CommitTransactionOffsets(response) => {
             let code = |error: &v1::Error| ErrorCode::from_number(error.code).unwrap();
-            Ok(answer.results.iter().map(|result| result.error.as_ref().map(code)).collect())
+            Ok(response.results.iter().map(|result| result.error.as_ref().map(code)).collect())
         }
         other => panic!("{other:?}"),
     }

@@ -97,7 +97,7 @@ fn consumers_that_are_no_members_can_only_change_an_empty_group() {
     assert_eq!(rig.commit_outside("g", &[(0, 1)]), [None]);
     for forgotten in [1, 0] {
         match rig.ask(forget.clone()) {
-            Ok(Reply::DeleteOffsets(answer)) => assert_eq!(answer.results.len(), forgotten),
+            Ok(Reply::DeleteOffsets(response)) => assert_eq!(response.results.len(), forgotten),
             other => panic!("{other:?}"),
         }
     }
@@ -110,8 +110,8 @@ fn consumers_that_are_no_members_can_only_change_an_empty_group() {
     assert_eq!(rig.ask(ShardCall::DeleteOffsets(forget)).unwrap_err().code, ErrorCode::UnknownGroup);
     let describe = v1::DescribeGroupsRequest { group_ids: vec!["g".to_owned()] };
     match rig.ask(ShardCall::DescribeGroup(describe)) {
-        Ok(Reply::DescribeGroup(answer)) => {
-            let error = answer.groups[0].error.as_ref().unwrap();
+        Ok(Reply::DescribeGroup(response)) => {
+            let error = response.groups[0].error.as_ref().unwrap();
             assert_eq!(error.code, ErrorCode::UnknownGroup as i32);
         }
         other => panic!("{other:?}"),
@@ -120,8 +120,8 @@ fn consumers_that_are_no_members_can_only_change_an_empty_group() {
 
 fn deleted(reply: Result<Reply, Refusal>) -> Option<ErrorCode> {
     match reply {
-        Ok(Reply::DeleteGroup(answer)) => {
-            let error = answer.results[0].error.as_ref();
+        Ok(Reply::DeleteGroup(response)) => {
+            let error = response.results[0].error.as_ref();
             error.map(|error| ErrorCode::from_number(error.code).unwrap())
         }
         other => panic!("{other:?}"),
@@ -162,11 +162,11 @@ fn each_invalid_commit_gets_its_own_error() {
     assert_eq!(results(reply), Ok(wanted.to_vec()));
     let fetch = v1::FetchOffsetsRequest { group_id: "g".to_owned(), ..Default::default() };
     match rig.ask(read(fetch)) {
-        Ok(Reply::FetchOffsets(answer)) => {
-            let epochs: Vec<Option<i32>> = answer.offsets.iter().map(|at| at.leader_epoch).collect();
+        Ok(Reply::FetchOffsets(response)) => {
+            let epochs: Vec<Option<i32>> = response.offsets.iter().map(|at| at.leader_epoch).collect();
             assert_eq!(epochs, [None, Some(3)]);
-            assert_eq!(answer.offsets[1].metadata.len(), 4_096);
-            assert_eq!(answer.offsets[0].committed_at_ms, rig.now.wall.as_millis());
+            assert_eq!(response.offsets[1].metadata.len(), 4_096);
+            assert_eq!(response.offsets[0].committed_at_ms, rig.now.wall.as_millis());
         }
         other => panic!("{other:?}"),
     }
@@ -269,7 +269,7 @@ fn a_stored_offset_without_an_epoch_gets_one_that_kafkas_clients_do_not_see() {
     rig.commit_outside("g", &[(0, 5)]);
     let fetch = || read(v1::FetchOffsetsRequest { group_id: "g".to_owned(), ..Default::default() });
     let stored = |rig: &mut Rig, call| match rig.ask(call) {
-        Ok(Reply::FetchOffsets(mut answer)) => answer.offsets.remove(0),
+        Ok(Reply::FetchOffsets(mut response)) => response.offsets.remove(0),
         other => panic!("{other:?}"),
     };
     rig.pass(5_000);
@@ -430,9 +430,9 @@ fn offsets_of_a_topic_that_a_group_no_longer_reads_stay_until_it_is_deleted() {
 /// The partitions in a description.
 fn described(rig: &mut Rig, group: &str) -> Vec<String> {
     let describe = v1::DescribeGroupsRequest { group_ids: vec![group.to_owned()] };
-    let Ok(Reply::DescribeGroup(answer)) = rig.ask(ShardCall::DescribeGroup(describe)) else {
+    let Ok(Reply::DescribeGroup(response)) = rig.ask(ShardCall::DescribeGroup(describe)) else {
         panic!("no description")
     };
-    let group = answer.groups[0].group.as_ref().unwrap();
+    let group = response.groups[0].group.as_ref().unwrap();
     group.partitions.iter().map(|at| format!("{}-{}", at.topic, at.partition)).collect()
 }

@@ -12,7 +12,7 @@ use proptest::prelude::*;
 enum Step {
     Join(usize),
     Beat(usize, bool),
-    LoseAnswer(usize),
+    LoseResponse(usize),
     Leave(usize, bool),
     Commit(usize),
     CommitOutside,
@@ -39,7 +39,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         4 => who.clone().prop_map(Step::Join),
         12 => (who.clone(), any::<bool>()).prop_map(|(who, waits)| Step::Beat(who, waits)),
-        2 => who.clone().prop_map(Step::LoseAnswer),
+        2 => who.clone().prop_map(Step::LoseResponse),
         1 => (who.clone(), any::<bool>()).prop_map(|(who, for_now)| Step::Leave(who, for_now)),
         6 => who.clone().prop_map(Step::Commit),
         1 => Just(Step::CommitOutside),
@@ -68,9 +68,9 @@ struct Transaction {
     offsets: BTreeMap<i32, i64>,
     /// The offsets in this transaction that were sent.
     sent: BTreeSet<i64>,
-    /// Whether an answer is missing. The transaction can then only be aborted.
+    /// Whether a response is missing. The transaction can then only be aborted.
     is_unsure: bool,
-    /// The outcome. The marker is sent again until it is answered.
+    /// The outcome. The marker is sent again until it gets its response.
     decided: Option<bool>,
     last_request: Option<v1::CommitOffsetsRequest>,
 }
@@ -132,7 +132,7 @@ impl World {
                 let call = self.clients[who].send(&mut self.rig, wait);
                 self.waiting.insert(who, call);
             }
-            Step::LoseAnswer(who) => {
+            Step::LoseResponse(who) => {
                 self.waiting.remove(&who);
             }
             Step::Leave(who, for_now) => {
@@ -269,7 +269,7 @@ impl World {
     }
 
     fn count(&self) -> i32 {
-        use thalweg_core::group::TopicLookup;
+        use thalweg_group_rules::TopicLookup;
         self.rig.topics.topic(&TopicName::new("t").unwrap()).unwrap().1
     }
 
@@ -310,7 +310,7 @@ impl World {
         }
     }
 
-    /// Clients handle their answers.
+    /// Clients handle their responses.
     fn hear(&mut self) {
         for who in 0..self.clients.len() {
             let Some(call) = self.waiting.get(&who).copied() else { continue };

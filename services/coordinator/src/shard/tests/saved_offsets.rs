@@ -1,11 +1,12 @@
 //! Tests of offsets that come back from the object store.
 
 use super::*;
-use thalweg_core::LeaderEpoch;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::command::{AlterTopicConfig, ElectLeaders};
-use thalweg_core::metadata::tier::{ManifestId, TierChange, TierState};
+use thalweg_metadata::command::{AlterTopicConfig, ElectLeaders};
+use thalweg_metadata::tier::TierChange;
 use thalweg_proto::internal::v1 as internal;
+use thalweg_types::LeaderEpoch;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::tier::{ManifestId, TierState};
 
 const WAITS: Result<Vec<(i32, i64)>, ErrorCode> = Err(ErrorCode::UnstableOffsets);
 
@@ -16,7 +17,6 @@ fn tiered(is_enabled: bool) -> Overrides {
 impl Rig {
     fn with_tiered_topic() -> Rig {
         let mut rig = Rig::new(2);
-        rig.raise_feature_level(features::AWAITED_OFFSETS_LEVEL);
         rig.create_topic(OFFSETS_TOPIC, 1, true);
         rig.set_tiered(true);
         rig

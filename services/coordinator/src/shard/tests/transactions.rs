@@ -58,9 +58,9 @@ impl Producer {
 /// The results of markers.
 pub(super) fn ended(reply: Result<Reply, Refusal>) -> Vec<Option<ErrorCode>> {
     match reply {
-        Ok(Reply::EndOffsetTransactions(answer)) => {
+        Ok(Reply::EndOffsetTransactions(response)) => {
             let code = |error: &v1::Error| ErrorCode::from_number(error.code).unwrap();
-            answer.results.iter().map(|result| result.error.as_ref().map(code)).collect()
+            response.results.iter().map(|result| result.error.as_ref().map(code)).collect()
         }
         other => panic!("{other:?}"),
     }
@@ -86,7 +86,7 @@ fn refused(reply: Option<Result<Reply, Refusal>>) -> Option<ErrorCode> {
 }
 
 #[test]
-fn t26_a_marker_is_answered_when_the_offsets_are_durable_and_can_be_read() {
+fn t26_a_marker_gets_its_response_when_the_offsets_are_durable_and_can_be_read() {
     let mut rig = Rig::new(2);
     let producer = Producer(7, 0);
     rig.commit_outside("g", &[(0, 1)]);
@@ -118,7 +118,7 @@ fn t27_groups_and_offsets_stay_until_their_transactions_are_decided() {
     assert!(rig.has_group("g") && rig.has_group("new"));
     let delete = |group: &str| v1::DeleteGroupsRequest { group_ids: vec![group.to_owned()] };
     let deleted = |rig: &mut Rig, group: &str| match rig.ask(ShardCall::DeleteGroup(delete(group))) {
-        Ok(Reply::DeleteGroup(answer)) => answer.results[0].error.as_ref().map(|error| error.code),
+        Ok(Reply::DeleteGroup(response)) => response.results[0].error.as_ref().map(|error| error.code),
         other => panic!("{other:?}"),
     };
     let forget = ShardCall::DeleteOffsets(v1::DeleteOffsetsRequest {

@@ -4,7 +4,7 @@ use super::client::settle;
 use super::*;
 
 #[test]
-fn a_held_heartbeat_is_answered_at_once_when_partitions_move() {
+fn a_held_heartbeat_gets_its_response_at_once_when_partitions_move() {
     let mut rig = Rig::new(4);
     let (mut a, mut b) = (Client::new("g", "a"), Client::new("g", "b"));
     a.join(&mut rig).unwrap();
@@ -59,7 +59,7 @@ fn a_held_heartbeat_ends_at_its_deadline_with_the_next_one_or_with_its_caller() 
     // Held for at most half of the session.
     rig.pass(22_500);
     assert!(rig.replies.contains_key(&third));
-    // The caller disconnects: there is no answer, and the session counts from then on.
+    // The caller disconnects: there is no response, and the session counts from then on.
     let fourth = a.send(&mut rig, 20_000);
     rig.pass(10_000);
     let mut out = Output::default();
@@ -85,26 +85,26 @@ fn a_heartbeat_of_a_member_that_is_still_releasing_is_held_and_repeats_the_revoc
     let call = a.send(&mut rig, 20_000);
     assert!(!rig.replies.contains_key(&call), "it was told");
     rig.pass(3_000);
-    // The answer with the assignment may have been lost.
+    // The response with the assignment may have been lost.
     assert_eq!(client::told(rig.take(call).unwrap()).unwrap().assignment, told.assignment);
 }
 
 #[test]
-fn a_lost_answer_is_repeated() {
+fn a_lost_response_is_repeated() {
     let mut rig = Rig::new(2);
     let (mut a, mut b) = (Client::new("g", "a"), Client::new("g", "b"));
     a.join(&mut rig).unwrap();
     a.beat(&mut rig).unwrap();
     b.join(&mut rig).unwrap();
     rig.pass(100);
-    // The answer with the revocation is lost, and the next heartbeat of a reports nothing new.
+    // The response with the revocation is lost, and the next heartbeat of a reports nothing new.
     a.says = false;
     let lost = a.send(&mut rig, 0);
     assert!(rig.take(lost).is_some());
     let call = a.send(&mut rig, 20_000);
     let told = a.hear(&mut rig, call).expect("at once").unwrap();
     assert_eq!(told.assignment.map(|kept| kept.len()), Some(1));
-    // The answer with the new epoch is lost too.
+    // The response with the new epoch is lost too.
     let before = a.clone();
     a.beat(&mut rig).unwrap();
     let mut a = before;
@@ -122,7 +122,7 @@ fn a_lost_revocation_is_repeated_at_once() {
     a.join(&mut rig).unwrap();
     let heard_step = Some(rig.group("g").members.values().next().unwrap().current.step);
     a.beat(&mut rig).unwrap();
-    // The answer that revokes a partition is lost. Member a reports the same partitions as before.
+    // The response that revokes a partition is lost. Member a reports the same partitions as before.
     let lost = a.send(&mut rig, 20_000);
     b.join(&mut rig).unwrap();
     rig.pass(100);
@@ -201,7 +201,7 @@ fn sessions_do_not_run_while_the_reply_waits_for_a_write() {
     a.join(&mut rig).unwrap();
     rig.stuck = true;
     let joins = b.send(&mut rig, 0);
-    // Writes are stuck for longer than any session, and so is the answer to b.
+    // Writes are stuck for longer than any session, and so is the response to b.
     let beats = a.send(&mut rig, 0);
     rig.pass(100_000);
     assert!(rig.take(joins).is_none() && rig.take(beats).is_none());
@@ -289,7 +289,7 @@ fn a_member_that_confirms_nothing_gets_its_assignment_once_more() {
     let mut a = Client::new("g", "a");
     a.join(&mut rig).unwrap();
     a.beat(&mut rig).unwrap();
-    // The next coordinator does not know which answers the member received.
+    // The next coordinator does not know which responses the member received.
     rig.fail_over(usize::MAX);
     a.says = false;
     let call = a.send(&mut rig, 20_000);

@@ -10,11 +10,11 @@ fn quick_commit(who: ProducerIdentity, written: Option<i32>) -> IdCall {
     end_at_leader(who, Outcome::Commit, LeaderMarkers { written, partitions: 1, delay: DELAY })
 }
 
-/// Makes a call that must be answered without any marker from the coordinator.
-fn answered(server: &mut Server, call: IdCall) -> Reply {
+/// Makes a call that must get its response without any marker from the coordinator.
+fn reply_to(server: &mut Server, call: IdCall) -> Reply {
     let call = server.send("a", call);
     server.settle();
-    server.answer(call).expect("the call does not wait for markers").unwrap()
+    server.response(call).expect("the call does not wait for markers").unwrap()
 }
 
 /// A shard in which a transaction in partition 0 is committed and its marker waits. Returns the next
@@ -23,7 +23,7 @@ fn with_waiting_marker() -> (Server, ProducerIdentity) {
     let mut server = Server::new();
     let first = server.init("a");
     server.join("a", first, 0).unwrap();
-    let next = identity(&answered(&mut server, quick_commit(first, None)));
+    let next = identity(&reply_to(&mut server, quick_commit(first, None)));
     assert_eq!(server.orders.len(), 0);
     (server, next)
 }
@@ -33,9 +33,9 @@ fn only_the_last_of_many_quick_transactions_gets_a_marker_from_the_coordinator()
     let (mut server, mut who) = with_waiting_marker();
     for _ in 0..10 {
         server.pass(Duration::from_millis(1));
-        let Reply::JoinTransaction(joined) = answered(&mut server, join(who, 0)) else { panic!() };
+        let Reply::JoinTransaction(joined) = reply_to(&mut server, join(who, 0)) else { panic!() };
         assert_eq!(joined.previous.unwrap().producer_epoch, i32::from(who.epoch.get()));
-        who = identity(&answered(&mut server, quick_commit(who, Some(0))));
+        who = identity(&reply_to(&mut server, quick_commit(who, Some(0))));
         assert_eq!(server.orders.len(), 0);
     }
     assert_eq!(server.shard.next_wake(), Some(server.now().mono + DELAY));
@@ -49,9 +49,9 @@ fn only_the_last_of_many_quick_transactions_gets_a_marker_from_the_coordinator()
 #[test]
 fn a_repeated_commit_does_not_confirm_its_own_marker() {
     let (mut server, second) = with_waiting_marker();
-    answered(&mut server, join(second, 0));
-    let third = identity(&answered(&mut server, quick_commit(second, Some(0))));
-    assert_eq!(identity(&answered(&mut server, quick_commit(second, Some(0)))), third);
+    reply_to(&mut server, join(second, 0));
+    let third = identity(&reply_to(&mut server, quick_commit(second, Some(0))));
+    assert_eq!(identity(&reply_to(&mut server, quick_commit(second, Some(0)))), third);
     assert_eq!(server.state("a").state, TransactionState::PrepareCommit);
     server.pass(DELAY);
     assert_eq!(server.orders.len(), 1);
@@ -71,7 +71,7 @@ fn markers_are_sent_at_once_when_a_call_waits_for_them() {
         server.pass(DELAY);
         assert_eq!(server.orders.len(), 1, "and only once");
         server.mark_all();
-        assert!(server.answer(call).unwrap().is_ok());
+        assert!(server.response(call).unwrap().is_ok());
     }
 }
 
@@ -81,7 +81,7 @@ fn markers_do_not_wait_if_the_leader_has_only_some_of_the_partitions() {
     let first = server.init("a");
     server.join("a", first, 0).unwrap();
     server.join("a", first, 1).unwrap();
-    answered(&mut server, quick_commit(first, None));
+    reply_to(&mut server, quick_commit(first, None));
     assert_eq!(server.orders.len(), 1);
 }
 
@@ -91,9 +91,9 @@ fn a_leader_with_older_metadata_gets_no_marker_to_write() {
     let IdCall::Join(current) = join(next, 0) else { panic!() };
     let call = server.send("a", IdCall::Join(Join { metadata_version: MetadataVersion(4), ..current }));
     server.settle();
-    assert!(server.answer(call).is_none());
+    assert!(server.response(call).is_none());
     server.mark_all();
-    let Some(Ok(Reply::JoinTransaction(joined))) = server.answer(call) else { panic!() };
+    let Some(Ok(Reply::JoinTransaction(joined))) = server.response(call) else { panic!() };
     assert_eq!(joined.previous, None);
 }
 

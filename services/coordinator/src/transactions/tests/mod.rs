@@ -10,10 +10,11 @@ use super::call::{End, LeaderMarkers};
 use super::*;
 use crate::shard::Patterns;
 use std::collections::VecDeque;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::transaction::{Init, Join, Outcome, ProducerIdentity, TransactionState};
-use thalweg_core::{MetadataVersion, ProducerId, Timestamp, TopicName, TopicPartition};
+use thalweg_metadata::MetadataImage;
 use thalweg_proto::v1;
+use thalweg_transaction_rules::{Init, Join, ProducerIdentity, TransactionState};
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{MetadataVersion, ProducerId, Timestamp, TopicName, TopicPartition};
 
 /// A shard with its log and a clock.
 pub(super) struct Server {
@@ -77,7 +78,7 @@ impl Server {
         self.orders = self.shard.take_orders();
     }
 
-    /// Makes a call. The answer may come later.
+    /// Makes a call. The response may come later.
     pub(super) fn send(&mut self, of: &str, call: IdCall) -> CallId {
         self.calls += 1;
         let (call_id, now) = (CallId(self.calls), self.now());
@@ -115,7 +116,7 @@ impl Server {
         self.orders.extend(self.shard.take_orders());
     }
 
-    /// One partition answers.
+    /// One partition responds.
     pub(super) fn mark(&mut self, order: &MarkerOrder, at: &TopicPartition, is_refused: bool) {
         let producer = ProducerIdentity { id: order.marker.producer_id, epoch: order.marker.producer_epoch };
         let marked = Marked { id: order.id.clone(), producer, at: at.clone(), is_refused, number: None };
@@ -132,7 +133,7 @@ impl Server {
         }
     }
 
-    /// A leader asks about a transaction that is open in its partition. The answer may come later.
+    /// A leader asks about a transaction that is open in its partition. The response may come later.
     pub(super) fn ask(&mut self, who: ProducerIdentity, partition: i32) -> CallId {
         self.calls += 1;
         let (call, now) = (CallId(self.calls), self.now());
@@ -149,7 +150,7 @@ impl Server {
         call
     }
 
-    pub(super) fn answer(&mut self, call: CallId) -> Option<Result<Reply, ErrorCode>> {
+    pub(super) fn response(&mut self, call: CallId) -> Option<Result<Reply, ErrorCode>> {
         let replies = self.shard.take_replies();
         let (mine, others): (Vec<_>, Vec<_>) = replies.into_iter().partition(|(id, _)| *id == call);
         self.shard.replies = others;
@@ -157,15 +158,15 @@ impl Server {
         mine.into_iter().next().map(|(_, reply)| reply.map_err(|refusal| refusal.code))
     }
 
-    /// Makes a call and waits for its answer, with all markers.
+    /// Makes a call and waits for its response, with all markers.
     fn call(&mut self, of: &str, call: IdCall) -> Result<Reply, ErrorCode> {
         let call = self.send(of, call);
         self.settle();
-        match self.answer(call) {
-            Some(answer) => answer,
+        match self.response(call) {
+            Some(response) => response,
             None => {
                 self.mark_all();
-                self.answer(call).expect("an answer after the markers")
+                self.response(call).expect("an answer after the markers")
             }
         }
     }
@@ -181,7 +182,7 @@ impl Server {
         self.call(of, join(who, partition))
     }
 
-    fn state(&self, of: &str) -> &thalweg_core::transaction::TransactionMetadata {
+    fn state(&self, of: &str) -> &thalweg_transaction_rules::TransactionMetadata {
         self.shard.ids[&id(of)].state.as_ref().unwrap()
     }
 }
@@ -192,7 +193,7 @@ pub(super) fn identity(reply: &Reply) -> ProducerIdentity {
         Reply::EndTransaction(response) => (response.producer_id, response.producer_epoch),
         other => panic!("{other:?}"),
     };
-    let epoch = thalweg_core::ProducerEpoch(i16::try_from(epoch).unwrap());
+    let epoch = thalweg_types::ProducerEpoch(i16::try_from(epoch).unwrap());
     ProducerIdentity { id: ProducerId(id), epoch }
 }
 
@@ -219,7 +220,7 @@ pub(super) fn end_at_leader(who: ProducerIdentity, outcome: Outcome, leader: Lea
         trace_context: None,
         leader,
         open_after: None,
-        replaced_version: Some(0),
+        needs_all_writes: true,
         rules: crate::shard::Rules::Own,
     })
 }
@@ -229,16 +230,16 @@ fn commit(who: ProducerIdentity) -> IdCall {
 }
 
 #[test]
-fn a_commit_is_answered_when_it_is_durable_and_markers_follow() {
+fn a_commit_gets_its_response_when_it_is_durable_and_markers_follow() {
     let mut server = Server::new();
     let first = server.init("a");
     server.join("a", first, 0).unwrap();
     server.join("a", first, 1).unwrap();
     let committed = server.send("a", commit(first));
     server.write();
-    assert!(server.answer(committed).is_none() && server.shard.take_orders().is_empty());
+    assert!(server.response(committed).is_none() && server.shard.take_orders().is_empty());
     server.settle();
-    let second = identity(&server.answer(committed).unwrap().unwrap());
+    let second = identity(&server.response(committed).unwrap().unwrap());
     assert_eq!(second.epoch.get(), first.epoch.get() + 1);
     let order = server.orders.pop().unwrap();
     assert_eq!((&order.partitions[..], order.marker.coordinator_epoch), (&[at(0), at(1)][..], 1));
@@ -262,16 +263,16 @@ fn calls_of_the_next_transaction_are_held_in_order_and_expire() {
     let late = server.send("a", join(second, 2));
     let committed = server.send("a", commit(second));
     server.settle();
-    assert!([joined, late, committed].into_iter().all(|call| server.answer(call).is_none()));
+    assert!([joined, late, committed].into_iter().all(|call| server.response(call).is_none()));
     assert_eq!(
         server.shard.expire(late).map(|refusal| refusal.code),
         Some(ErrorCode::ConcurrentTransactions)
     );
     assert!(server.shard.expire(late).is_none());
     server.mark_all();
-    assert!(server.answer(joined).unwrap().is_ok());
-    assert_eq!(identity(&server.answer(committed).unwrap().unwrap()).epoch.get(), second.epoch.get() + 1);
-    assert!(server.answer(late).is_none() && server.shard.held.is_empty());
+    assert!(server.response(joined).unwrap().is_ok());
+    assert_eq!(identity(&server.response(committed).unwrap().unwrap()).epoch.get(), second.epoch.get() + 1);
+    assert!(server.response(late).is_none() && server.shard.held.is_empty());
 }
 
 #[test]
@@ -285,7 +286,7 @@ fn the_next_transaction_begins_in_the_same_partitions_without_a_write() {
     // Partition 1 may be unable to take its marker. Then the next transaction could not end.
     let waits = server.send("a", join(second, 0));
     server.settle();
-    assert!(server.answer(waits).is_none());
+    assert!(server.response(waits).is_none());
     assert!(server.shard.expire(waits).is_some());
     server.mark(&order, &at(1), false);
     let writes = server.log.len();
@@ -329,7 +330,7 @@ fn t12_take_overs_raise_the_epoch_once_while_the_abort_cannot_be_written() {
             let call = server.send("a", take_over());
             server.write();
             server.pass(Duration::from_millis(10));
-            assert!(server.answer(call).is_none() && server.orders.is_empty(), "nothing is durable");
+            assert!(server.response(call).is_none() && server.orders.is_empty(), "nothing is durable");
             assert_eq!(server.state("a").producer.epoch.get(), first.epoch.get() + 1);
             if is_write_lost {
                 server.restart();
@@ -400,7 +401,7 @@ fn a_full_shard_refuses_more() {
     let held = server.send("a", join(next, 2));
     assert_eq!(server.call("a", join(next, 3)), Err(ErrorCode::ConcurrentTransactions));
     server.mark_all();
-    assert!(server.answer(held).unwrap().is_ok());
+    assert!(server.response(held).unwrap().is_ok());
 
     let mut server = Server::with(TransactionConfig { max_partition_bytes: 39, ..Default::default() });
     let a = server.init("a");
@@ -419,7 +420,7 @@ fn a_list_continues_after_its_page_token() {
     let request = v1::ListTransactionsRequest { page_token: "a".into(), ..Default::default() };
     let now = server.now();
     server.shard.handle(CallId(1), TransactionCall::List(request), &server.topics, now);
-    let Some(Ok(Reply::ListTransactions(list))) = server.answer(CallId(1)) else { panic!("no list") };
+    let Some(Ok(Reply::ListTransactions(list))) = server.response(CallId(1)) else { panic!("no list") };
     assert_eq!(list.transactions.iter().map(|one| &*one.transactional_id).collect::<Vec<_>>(), ["b", "c"]);
 }
 
@@ -435,7 +436,7 @@ fn transactions_are_listed_and_described() {
         let request = v1::ListTransactionsRequest { states, min_duration_ms, ..Default::default() };
         let now = server.now();
         server.shard.handle(CallId(1), TransactionCall::List(request), &server.topics, now);
-        match server.answer(CallId(1)) {
+        match server.response(CallId(1)) {
             Some(Ok(Reply::ListTransactions(list))) => {
                 list.transactions.into_iter().map(|one| one.transactional_id).collect::<Vec<_>>().join(" ")
             }
@@ -469,7 +470,7 @@ fn transactions_are_listed_and_described() {
 
 #[test]
 fn a_lease_older_than_the_log_is_not_used() {
-    let (key, value) = thalweg_core::group::lease_marker(LeaseEpoch(57), CoordinatorId(1));
+    let (key, value) = thalweg_types::shard::lease_marker(LeaseEpoch(57), CoordinatorId(1));
     let mut shard =
         TransactionShard::new(PartitionId(0), LeaseEpoch(1), CoordinatorId(7), TransactionConfig::default());
     shard.replay(&key, Some(&value)).unwrap();
@@ -539,7 +540,7 @@ fn t14_a_new_owner_sends_the_markers_of_every_decided_transaction_again() {
 }
 
 #[test]
-fn t15_late_answers_of_markers_do_not_touch_the_next_transaction() {
+fn t15_late_responses_of_markers_do_not_touch_the_next_transaction() {
     let mut server = Server::new();
     let first = server.init("a");
     server.join("a", first, 0).unwrap();

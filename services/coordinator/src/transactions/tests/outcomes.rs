@@ -1,7 +1,7 @@
 //! Outcomes that leaders ask for, takeovers between two transactions, and topics that are created again.
 
 use super::*;
-use thalweg_core::{ProducerEpoch, TopicId};
+use thalweg_types::{ProducerEpoch, TopicId};
 use v1::TransactionOutcome::{Abort, Commit, Unspecified};
 
 /// What the shard says about a transaction in a partition: its outcome, and whether the partition must join.
@@ -12,7 +12,7 @@ fn found(
 ) -> Option<(v1::TransactionOutcome, bool)> {
     let call = server.ask(who, partition);
     server.settle();
-    let Some(Ok(Reply::FindOutcomes(mut reply))) = server.answer(call) else { panic!("no answer") };
+    let Some(Ok(Reply::FindOutcomes(mut reply))) = server.response(call) else { panic!("no answer") };
     reply.found.pop().map(|found| (found.outcome(), found.must_join))
 }
 
@@ -67,9 +67,9 @@ fn an_outcome_is_told_only_when_it_is_durable() {
     server.send("a", commit(who));
     let call = server.ask(who, 0);
     server.write();
-    assert!(server.answer(call).is_none());
+    assert!(server.response(call).is_none());
     server.settle();
-    assert!(server.answer(call).is_some());
+    assert!(server.response(call).is_some());
 }
 
 #[test]
@@ -111,8 +111,8 @@ fn a_repeated_commit_succeeds_after_a_takeover_and_gives_no_valid_identity() {
     server.join("a", taken, 0).unwrap();
     let last = server.init("a");
     server.restart();
-    let answered = identity(&server.call("a", commit(first)).unwrap());
-    assert_eq!(server.join("a", answered, 0), Err(ErrorCode::ProducerFenced));
+    let returned = identity(&server.call("a", commit(first)).unwrap());
+    assert_eq!(server.join("a", returned, 0), Err(ErrorCode::ProducerFenced));
     assert_eq!(server.call("a", end(first, Outcome::Abort)), Err(ErrorCode::InvalidTransactionState));
     assert_eq!(server.call("a", commit(taken)), Err(ErrorCode::ProducerFenced), "that one was aborted");
     // An empty transaction.

@@ -4,8 +4,8 @@
 use super::*;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
-use thalweg_core::ProducerEpoch;
-use thalweg_core::transaction::EndMarker;
+use thalweg_types::ProducerEpoch;
+use thalweg_types::transaction::EndMarker;
 
 const PARTITIONS: usize = 3;
 
@@ -18,7 +18,7 @@ enum Op {
     },
     Write,
     Acknowledge,
-    /// A partition takes a marker. The answer may be lost.
+    /// A partition takes a marker. The response may be lost.
     Mark {
         order: usize,
         partition: usize,
@@ -163,13 +163,13 @@ impl World {
         self.processes[process].waiting = Some((call, what));
     }
 
-    fn take_answers(&mut self) {
+    fn take_responses(&mut self) {
         for process in 0..self.processes.len() {
             let Some((call, what)) = self.processes[process].waiting else { continue };
-            let Some(answer) = self.server.answer(call) else { continue };
+            let Some(response) = self.server.response(call) else { continue };
             let held = self.processes[process].held;
             self.processes[process].waiting = None;
-            match (answer, what, held) {
+            match (response, what, held) {
                 (Ok(Reply::JoinTransaction(reply)), What::Join(partition), Some(who)) => {
                     // The leader writes the marker of the previous transaction first.
                     if let Some(previous) = reply.previous {
@@ -202,7 +202,7 @@ impl World {
                 }
             }
         }
-        // Answers to late calls go to nobody.
+        // Responses to late calls go to nobody.
         let waiting: Vec<CallId> =
             self.processes.iter().filter_map(|one| one.waiting).map(|(call, _)| call).collect();
         self.server.shard.replies.retain(|(call, _)| waiting.contains(call));
@@ -258,7 +258,7 @@ impl World {
             }
             Op::Repeat { .. } => {}
         }
-        self.take_answers();
+        self.take_responses();
     }
 
     /// All faults end, and every timeout passes.
@@ -277,7 +277,7 @@ impl World {
                 self.run(Op::Mark { order: 0, partition: 0, is_lost: false });
                 self.server.settle();
             }
-            self.take_answers();
+            self.take_responses();
         }
         while !self.appends.is_empty() {
             self.run(Op::Append { index: 0 });

@@ -1,30 +1,27 @@
 //! Refused writes prevent a commit until they are replaced.
 
 use super::*;
-use thalweg_core::transaction::{TransactionWrite, WriteKind, WriteReport, WriteTarget};
-use thalweg_proto::internal::v1 as internal;
+use std::ops::Range;
+use thalweg_transaction_rules::WriteReport;
+use thalweg_types::transaction::{TransactionWrite, WriteContent, WriteKind, WriteTarget};
 
-fn delayed(partition: i32, end: i64) -> TransactionWrite {
-    TransactionWrite { target: WriteTarget::new(WriteKind::Delayed, "", "t", partition), end }
+fn write(partition: i32, sequences: Range<i64>, digest: u64) -> TransactionWrite {
+    let content = WriteContent { start: sequences.start, end: sequences.end, digest };
+    TransactionWrite { target: WriteTarget::new(WriteKind::Records, "", "t", partition), content }
 }
 
 fn refuse(who: ProducerIdentity, write: TransactionWrite) -> IdCall {
-    IdCall::Report(who, WriteReport { refused: vec![write], ..Default::default() })
+    IdCall::Report(Some(who), WriteReport { refused: vec![write], ..Default::default() })
 }
 
 fn accept(who: ProducerIdentity, write: TransactionWrite) -> IdCall {
-    IdCall::Report(who, WriteReport { accepted: vec![write], ..Default::default() })
+    IdCall::Report(Some(who), WriteReport { accepted: vec![write], ..Default::default() })
 }
 
-/// Tries to commit. Returns the writes that prevent it.
-fn try_commit(
-    server: &mut Server,
-    who: ProducerIdentity,
-    replaced: Option<u32>,
-) -> Option<internal::RefusedWrites> {
-    let IdCall::End(end) = commit(who) else { unreachable!() };
-    match server.call("a", IdCall::End(End { replaced_version: replaced, ..end })).unwrap() {
-        Reply::RefusedWrites(refused) => Some(refused),
+/// Tries to commit. Returns what prevents it.
+fn try_commit(server: &mut Server, who: ProducerIdentity) -> Option<String> {
+    match server.call("a", commit(who)).unwrap() {
+        Reply::RefusedWrites(refused) => Some(refused.cause),
         Reply::EndTransaction(_) => None,
         other => panic!("{other:?}"),
     }
@@ -34,36 +31,50 @@ fn try_commit(
 fn a_new_owner_knows_the_refused_writes_until_they_are_replaced() {
     let mut server = Server::new();
     let who = server.init("a");
-    server.call("a", refuse(who, delayed(1, 3))).unwrap();
+    server.call("a", refuse(who, write(1, 4..7, 30))).unwrap();
     server.restart();
     server.join("a", who, 0).unwrap();
-    server.call("a", accept(who, delayed(1, 2))).unwrap();
-    server.call("a", accept(who, delayed(2, 3))).unwrap();
-    assert_eq!(try_commit(&mut server, who, Some(0)).unwrap().writes, [delayed(1, 3).into()]);
-    server.call("a", accept(who, delayed(1, 3))).unwrap();
-    assert_eq!(try_commit(&mut server, who, Some(0)), None);
+    server.call("a", accept(who, write(1, 4..6, 10))).unwrap();
+    server.call("a", accept(who, write(1, 4..6, 10))).unwrap();
+    server.call("a", accept(who, write(2, 6..7, 20))).unwrap();
+    assert!(try_commit(&mut server, who).unwrap().contains("partition 1"));
+    server.call("a", accept(who, write(1, 6..7, 20))).unwrap();
+    assert_eq!(try_commit(&mut server, who), None);
 }
 
 #[test]
-fn a_refusal_after_the_brokers_check_needs_another_check() {
+fn each_refused_write_of_a_partition_needs_its_retry() {
     let mut server = Server::new();
     let who = server.init("a");
-    server.call("a", refuse(who, delayed(1, 1))).unwrap();
-    let first = try_commit(&mut server, who, Some(0)).unwrap().version;
-    server.call("a", refuse(who, delayed(1, 2))).unwrap();
-    let second = try_commit(&mut server, who, Some(first)).unwrap().version;
-    assert_eq!(try_commit(&mut server, who, Some(second)), None);
+    server.call("a", refuse(who, write(1, 0..1, 5))).unwrap();
+    server.call("a", refuse(who, write(1, 1..2, 6))).unwrap();
+    server.call("a", accept(who, write(1, 0..1, 5))).unwrap();
+    assert!(try_commit(&mut server, who).is_some());
+    server.call("a", accept(who, write(1, 1..2, 6))).unwrap();
+    assert_eq!(try_commit(&mut server, who), None);
     assert_eq!(server.shard.partition_bytes, 0);
+}
+
+#[test]
+fn a_write_cannot_be_replaced_after_other_records_have_taken_its_sequences() {
+    for other in [write(1, 1..3, 6), write(1, 1..2, 5), write(1, 1..4, 5), write(1, 0..2, 5)] {
+        let mut server = Server::new();
+        let who = server.init("a");
+        server.call("a", refuse(who, write(1, 1..3, 5))).unwrap();
+        server.call("a", accept(who, other.clone())).unwrap();
+        server.call("a", accept(who, write(1, 1..3, 5))).unwrap();
+        assert!(try_commit(&mut server, who).is_some(), "{other:?}");
+    }
 }
 
 #[test]
 fn a_refusal_counts_only_for_its_own_transaction() {
     let mut server = Server::new();
     let former = server.init("a");
-    server.call("a", refuse(former, delayed(1, 1))).unwrap();
+    server.call("a", refuse(former, write(1, 0..1, 5))).unwrap();
     let who = server.init("a");
-    server.call("a", refuse(former, delayed(1, 1))).unwrap();
-    assert_eq!(try_commit(&mut server, who, Some(0)), None);
+    server.call("a", refuse(former, write(1, 0..1, 5))).unwrap();
+    assert_eq!(try_commit(&mut server, who), None);
 }
 
 #[test]
@@ -73,13 +84,13 @@ fn a_refusal_waits_until_the_previous_transaction_is_complete() {
     server.join("a", first, 0).unwrap();
     let ending = server.send("a", commit(first));
     server.settle();
-    let next = identity(&server.answer(ending).unwrap().unwrap());
-    let report = server.send("a", refuse(next, delayed(1, 1)));
+    let next = identity(&server.response(ending).unwrap().unwrap());
+    let report = server.send("a", refuse(next, write(1, 0..1, 5)));
     server.mark_all();
     server.settle();
-    server.answer(report).unwrap().unwrap();
+    server.response(report).unwrap().unwrap();
     server.restart();
-    assert!(try_commit(&mut server, next, Some(0)).is_some());
+    assert!(try_commit(&mut server, next).is_some());
 }
 
 #[test]
@@ -87,9 +98,11 @@ fn a_full_shard_remembers_that_writes_were_refused() {
     let mut server = Server::with(TransactionConfig { max_partition_bytes: 39, ..Default::default() });
     let who = server.init("a");
     server.join("a", who, 0).unwrap();
-    server.call("a", refuse(who, delayed(1, 1))).unwrap();
-    server.call("a", accept(who, delayed(1, 1))).unwrap();
+    server.call("a", refuse(who, write(1, 0..1, 5))).unwrap();
+    server.call("a", accept(who, write(1, 0..1, 5))).unwrap();
     server.restart();
-    assert!(try_commit(&mut server, who, Some(0)).unwrap().are_too_many);
-    assert_eq!(try_commit(&mut server, who, None), None, "Kafka's clients decide themselves");
+    assert!(try_commit(&mut server, who).unwrap().contains("too many"));
+    let IdCall::End(end) = commit(who) else { unreachable!() };
+    let response = server.call("a", IdCall::End(End { needs_all_writes: false, ..end })).unwrap();
+    assert!(matches!(response, Reply::EndTransaction(_)), "Kafka's clients decide themselves");
 }

@@ -6,8 +6,6 @@ use bytes::Bytes;
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::{BrokerId, ErrorCode, LeaseEpoch, PartitionId, TopicPartition};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::append_response;
 use thalweg_proto::internal::v1::group_log_service_server::GroupLogService;
@@ -18,6 +16,8 @@ use thalweg_proto::v1::produce_stream_ack::Outcome;
 use thalweg_proto::v1::produce_stream_response::Event;
 use thalweg_proto::v1::producer_service_server::ProducerService;
 use thalweg_proto::{ApiError, LEASE_EPOCH_HEADER, v1};
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::{BrokerId, ErrorCode, LeaseEpoch, PartitionId, TopicPartition};
 use tokio::sync::mpsc;
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
@@ -29,7 +29,7 @@ pub struct FakeBroker {
     pub id: BrokerId,
 }
 
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 fn refused<T>(code: ErrorCode) -> Result<T, ApiError> {
     Err(ApiError::new(code, "the fake refuses"))
@@ -66,13 +66,13 @@ impl FakeBroker {
         logs.entry(shard.partition.get()).or_default().append(batch).or_else(refused)
     }
 
-    /// Serves the writes of one stream. `write` appends a batch, and `answer` builds the response.
+    /// Serves the writes of one stream. `write` appends a batch, and `to_response` builds the response.
     async fn write_on<Q, A>(
         self,
         mut requests: Streaming<Q>,
-        answers: mpsc::Sender<Result<A, Status>>,
+        responses: mpsc::Sender<Result<A, Status>>,
         write: impl Fn(&FakeBroker, Q) -> Written,
-        answer: impl Fn(Written) -> A,
+        to_response: impl Fn(Written) -> A,
     ) {
         let mut silent = self.fake.silent.subscribe();
         let mut cuts = self.fake.cuts.subscribe();
@@ -80,7 +80,7 @@ impl FakeBroker {
         loop {
             let is_silent = *silent.borrow_and_update();
             while !is_silent && let Some(written) = open.pop_front() {
-                if answers.send(Ok(answer(written))).await.is_err() {
+                if responses.send(Ok(to_response(written))).await.is_err() {
                     return;
                 }
             }
@@ -99,7 +99,7 @@ impl FakeBroker {
     }
 }
 
-/// A write that is not answered yet.
+/// A write whose response is not sent yet.
 struct Written {
     shard: TopicPartition,
     writer: u64,
@@ -109,7 +109,7 @@ struct Written {
 
 #[tonic::async_trait]
 impl GroupLogService for FakeBroker {
-    type AppendStream = Answers<internal::AppendResponse>;
+    type AppendStream = Responses<internal::AppendResponse>;
 
     async fn append(
         &self,
@@ -126,16 +126,16 @@ impl GroupLogService for FakeBroker {
             let outcome = broker.append(&shard, &request.record_batch, epoch);
             Written { shard, writer: request.writer, id: request.id, outcome }
         };
-        let answer = |Written { writer, id, outcome, .. }| {
+        let to_response = |Written { writer, id, outcome, .. }| {
             let outcome = match outcome {
                 Ok(base_offset) => append_response::Outcome::BaseOffset(base_offset),
                 Err(error) => append_response::Outcome::Error(error.to_proto()),
             };
             internal::AppendResponse { writer, id, outcome: Some(outcome) }
         };
-        let (answers, answered) = mpsc::channel(64);
-        tokio::spawn(self.clone().write_on(request.into_inner(), answers, write, answer));
-        Ok(Response::new(Box::pin(ReceiverStream::new(answered))))
+        let (responses, receiver) = mpsc::channel(64);
+        tokio::spawn(self.clone().write_on(request.into_inner(), responses, write, to_response));
+        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 }
 
@@ -145,7 +145,7 @@ impl ProducerService for FakeBroker {
         unsupported()
     }
 
-    type ProduceStreamStream = Answers<v1::ProduceStreamResponse>;
+    type ProduceStreamStream = Responses<v1::ProduceStreamResponse>;
 
     async fn produce_stream(
         &self,
@@ -161,7 +161,7 @@ impl ProducerService for FakeBroker {
             let shard = at(&request.topic, request.partition.unwrap());
             Written { writer: 0, id, outcome: broker.append(&shard, batch, epoch), shard }
         };
-        let answer = |Written { id, outcome, .. }| {
+        let to_response = |Written { id, outcome, .. }| {
             let outcome = match outcome {
                 Ok(base_offset) => {
                     let result = v1::ProduceResult { base_offset, ..Default::default() };
@@ -173,9 +173,9 @@ impl ProducerService for FakeBroker {
                 v1::ProduceStreamAck { correlation_id: id, outcome: Some(outcome), ..Default::default() };
             v1::ProduceStreamResponse { event: Some(Event::Ack(ack)) }
         };
-        let (answers, answered) = mpsc::channel(64);
-        tokio::spawn(self.clone().write_on(request.into_inner(), answers, write, answer));
-        Ok(Response::new(Box::pin(ReceiverStream::new(answered))))
+        let (responses, receiver) = mpsc::channel(64);
+        tokio::spawn(self.clone().write_on(request.into_inner(), responses, write, to_response));
+        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 
     async fn init_producer(
@@ -207,14 +207,14 @@ impl ConsumerService for FakeBroker {
             ..Default::default()
         };
         let partitions = if next_offset > wanted.offset { vec![data] } else { Vec::new() };
-        Ok(Response::new(v1::FetchResponse { partitions }))
+        Ok(Response::new(v1::FetchResponse { partitions, is_filtered: false }))
     }
 
     async fn search(&self, _: Request<v1::SearchRequest>) -> Result<Response<v1::SearchResponse>, Status> {
         Err(Status::unimplemented("coordinators do not search"))
     }
 
-    type FetchStreamStream = Answers<v1::FetchStreamResponse>;
+    type FetchStreamStream = Responses<v1::FetchStreamResponse>;
 
     async fn fetch_stream(
         &self,
@@ -223,7 +223,7 @@ impl ConsumerService for FakeBroker {
         unsupported()
     }
 
-    type TailStream = Answers<v1::TailResponse>;
+    type TailStream = Responses<v1::TailResponse>;
 
     async fn tail(&self, _: Request<v1::TailRequest>) -> Result<Response<Self::TailStream>, Status> {
         unsupported()
@@ -244,7 +244,7 @@ impl ConsumerService for FakeBroker {
             let key = (wanted.topic.clone(), wanted.partition);
             let end = ends.get(&key).copied();
             v1::ListOffsetsResult {
-                log_start_offset: self.fake.starts.lock().get(&key).copied(),
+                log_start_offset: Some(self.fake.starts.lock().get(&key).copied().unwrap_or(0)),
                 topic: wanted.topic,
                 partition: wanted.partition,
                 offset: end.unwrap_or(-1),
@@ -274,13 +274,6 @@ impl TransactionMarkerService for FakeBroker {
             }
         }
         Ok(Response::new(internal::WriteMarkersResponse { results }))
-    }
-
-    async fn count_records(
-        &self,
-        _: Request<internal::CountRecordsRequest>,
-    ) -> Result<Response<internal::CountRecordsResponse>, Status> {
-        unreachable!("only brokers make this call")
     }
 }
 

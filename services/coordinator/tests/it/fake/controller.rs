@@ -3,14 +3,14 @@
 use super::Fake;
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
-use thalweg_core::metadata::command::{CoordinatorRef, RegisterCoordinator, RenewShardLease};
-use thalweg_core::metadata::{Command, Response as Applied, codec};
-use thalweg_core::{
-    ClusterId, CoordinatorEpoch, CoordinatorId, ErrorCode, LeaseEpoch, PartitionId, TopicName, TopicPartition,
-};
+use thalweg_metadata::command::{CoordinatorRef, RegisterCoordinator, RenewShardLease};
+use thalweg_metadata::{Command, Response as Applied, codec};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::controller_service_server::ControllerService;
+use thalweg_types::{
+    ClusterId, CoordinatorEpoch, CoordinatorId, ErrorCode, LeaseEpoch, PartitionId, TopicName, TopicPartition,
+};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::{ReceiverStream, WatchStream};
 use tokio_stream::{Stream, StreamExt};
@@ -20,7 +20,7 @@ pub struct FakeController {
     pub fake: Fake,
 }
 
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 fn unsupported<T>() -> Result<T, Status> {
     Err(ApiError::new(ErrorCode::Unsupported, "not played").to_status())
@@ -69,31 +69,31 @@ impl ControllerService for FakeController {
         }))
     }
 
-    type CoordinatorSessionStream = Answers<internal::CoordinatorSessionResponse>;
+    type CoordinatorSessionStream = Responses<internal::CoordinatorSessionResponse>;
 
     async fn coordinator_session(
         &self,
         request: Request<tonic::Streaming<internal::CoordinatorSessionRequest>>,
     ) -> Result<Response<Self::CoordinatorSessionStream>, Status> {
         let (fake, mut beats) = (self.fake.clone(), request.into_inner());
-        let (answers, answered) = mpsc::channel(1);
+        let (responses, receiver) = mpsc::channel(1);
         tokio::spawn(async move {
             while let Ok(Some(beat)) = beats.message().await {
                 fake.beats.fetch_add(1, Ordering::Relaxed);
                 if fake.deaf.load(Ordering::Relaxed) {
                     continue;
                 }
-                let answer = heartbeat(&fake, beat);
-                let over = answer.is_err();
-                if answers.send(answer).await.is_err() || over {
+                let response = heartbeat(&fake, beat);
+                let over = response.is_err();
+                if responses.send(response).await.is_err() || over {
                     return;
                 }
             }
         });
-        Ok(Response::new(Box::pin(ReceiverStream::new(answered))))
+        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 
-    type WatchImageStream = Answers<internal::WatchImageResponse>;
+    type WatchImageStream = Responses<internal::WatchImageResponse>;
 
     async fn watch_image(
         &self,
@@ -166,7 +166,7 @@ impl ControllerService for FakeController {
         unsupported()
     }
 
-    type BrokerSessionStream = Answers<internal::BrokerSessionResponse>;
+    type BrokerSessionStream = Responses<internal::BrokerSessionResponse>;
 
     async fn broker_session(
         &self,

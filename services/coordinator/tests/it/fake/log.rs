@@ -2,8 +2,8 @@
 
 use bytes::{Bytes, BytesMut};
 use std::collections::{BTreeMap, VecDeque};
-use thalweg_core::batch::{BatchHeader, BatchIter, HEADER_LEN, check_crc};
-use thalweg_core::{ErrorCode, Offset};
+use thalweg_types::batch::{BatchHeader, BatchIter, HEADER_LEN, check_crc};
+use thalweg_types::{ErrorCode, Offset};
 
 /// Number of batches that are remembered for each producer.
 const REMEMBERED: usize = 5;

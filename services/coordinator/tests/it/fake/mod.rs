@@ -12,17 +12,11 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::command::{
+use thalweg_metadata::command::{
     BrokerRef, CoordinatorRef, CreateTopic, InitCluster, PlacementSpec, PutController, RegisterBroker,
     RegisterCoordinator,
 };
-use thalweg_core::metadata::image::FEATURE_LEVEL;
-use thalweg_core::metadata::{Command, MetadataImage, Refusal, Response, ShardLease, apply, codec};
-use thalweg_core::{
-    BrokerId, ClusterId, CoordinatorId, ErrorCode, MetadataVersion, NodeId, PartitionId, TopicId, TopicName,
-    TopicPartition,
-};
+use thalweg_metadata::{Command, MetadataImage, Response, ShardLease, apply, codec};
 use thalweg_proto::internal::v1::TransactionMarker;
 use thalweg_proto::internal::v1::controller_service_server::ControllerServiceServer;
 use thalweg_proto::internal::v1::group_log_service_server::GroupLogServiceServer;
@@ -30,6 +24,12 @@ use thalweg_proto::internal::v1::transaction_marker_service_server::TransactionM
 use thalweg_proto::v1::consumer_service_server::ConsumerServiceServer;
 use thalweg_proto::v1::producer_service_server::ProducerServiceServer;
 use thalweg_runtime::{GrpcServer, Shutdown};
+use thalweg_types::feature_level::FEATURE_LEVEL;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::{
+    BrokerId, ClusterId, CoordinatorId, ErrorCode, MetadataVersion, NodeId, PartitionId, Refusal, TopicId,
+    TopicName, TopicPartition,
+};
 use tokio::sync::watch;
 
 /// Two brokers and a controller, shared with the test.
@@ -50,7 +50,7 @@ pub struct Shared {
     pub marker_refusals: Mutex<VecDeque<ErrorCode>>,
     /// The newest coordinator epoch that a partition knows of a producer id.
     pub coordinator_epochs: Mutex<BTreeMap<(TopicPartition, i64), i32>>,
-    /// The broker that does not answer markers.
+    /// The broker that does not respond to markers.
     pub markerless: watch::Sender<Option<BrokerId>>,
     pub marker_requests: AtomicUsize,
     /// The high watermarks of other partitions.
@@ -71,7 +71,7 @@ pub struct Shared {
     pub max_in_flight: AtomicUsize,
     /// The error for streams that all shards share.
     pub append_stream_error: Mutex<Option<tonic::Code>>,
-    /// If true, heartbeats are not answered.
+    /// If true, heartbeats get no response.
     pub deaf: AtomicBool,
     beats: AtomicU64,
     shutdown: Shutdown,
@@ -87,11 +87,6 @@ impl std::ops::Deref for Fake {
 impl Fake {
     /// A cluster with two brokers and this number of shards. 0: without the topic for groups.
     pub async fn start(shards: i32) -> Fake {
-        Fake::start_at_level(FEATURE_LEVEL, shards).await
-    }
-
-    /// The same, at the given feature level.
-    pub async fn start_at_level(feature_level: u16, shards: i32) -> Fake {
         let shared = Shared {
             state: Mutex::default(),
             commands: watch::Sender::new(Vec::new()),
@@ -118,7 +113,7 @@ impl Fake {
             shutdown: Shutdown::new(),
         };
         let fake = Fake(Arc::new(shared));
-        let init = InitCluster { cluster_id: ClusterId("the-cluster".into()), feature_level };
+        let init = InitCluster { cluster_id: ClusterId("the-cluster".into()), feature_level: FEATURE_LEVEL };
         fake.propose(Command::InitCluster(init)).unwrap();
         let address = fake.serve_controller().await;
         let put = PutController { id: NodeId(1), endpoint: address.parse().unwrap() };

@@ -15,7 +15,6 @@ use std::time::SystemTime;
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::ring as provider;
 
 /// A key that signs tokens.
 pub struct Key {
@@ -73,7 +72,7 @@ impl Server {
         let ca = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(ca.path(), certificate.cert.pem()).unwrap();
         let key = certificate.signing_key.serialize_der().try_into().unwrap();
-        let config = ServerConfig::builder_with_provider(Arc::new(provider::default_provider()))
+        let config = ServerConfig::builder_with_provider(Arc::new(thalweg_tls::crypto_provider()))
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()

@@ -6,6 +6,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use thalweg_tls::{TextError, decode_text};
+
 /// The size limit of a settings file, in bytes.
 pub const MAX_CONFIG_FILE_BYTES: u64 = 1 << 20;
 
@@ -27,12 +29,12 @@ pub enum ConfigFileError {
         path: PathBuf,
     },
     /// The file is not UTF-8 or UTF-16 text.
-    #[error("the settings file {} is not UTF-8 text (line {line}); save it with the encoding UTF-8", path.display())]
+    #[error("the settings file {} cannot be used: {source}; save it with the encoding UTF-8", path.display())]
     Encoding {
         /// The file's path.
         path: PathBuf,
-        /// The first line that cannot be read.
-        line: usize,
+        /// Where the text cannot be decoded.
+        source: TextError,
     },
     /// The file is not valid TOML.
     #[error("{origin} is not valid TOML: {message}")]
@@ -112,8 +114,8 @@ impl ConfigFile {
         if bytes.len() as u64 > MAX_CONFIG_FILE_BYTES {
             return Err(ConfigFileError::TooLarge { path: path.to_owned() });
         }
-        let text =
-            decode_text(&bytes).map_err(|line| ConfigFileError::Encoding { path: path.to_owned(), line })?;
+        let text = decode_text(&bytes)
+            .map_err(|source| ConfigFileError::Encoding { path: path.to_owned(), source })?;
         Self::parse(path.display().to_string(), &text)
     }
 
@@ -177,29 +179,6 @@ impl ConfigFile {
     }
 }
 
-/// Decodes UTF-8, and UTF-16 as PowerShell and Notepad save it, with or without a byte order mark. Fails with
-/// the number of the first line that cannot be read.
-fn decode_text(bytes: &[u8]) -> Result<String, usize> {
-    let utf16 = |bytes: &[u8], read: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.chunks_exact(2).map(|pair| read([pair[0], pair[1]])).collect();
-        String::from_utf16(&units).map_err(|_| 1)
-    };
-    match bytes {
-        [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes),
-        [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes),
-        // TOML begins with an ASCII character.
-        [first, 0, ..] if *first != 0 => utf16(bytes, u16::from_le_bytes),
-        [0, second, ..] if *second != 0 => utf16(bytes, u16::from_be_bytes),
-        _ => {
-            let text = bytes.strip_prefix(&[0xef, 0xbb, 0xbf]).unwrap_or(bytes);
-            let text = std::str::from_utf8(text).map_err(|error| {
-                1 + text[..error.valid_up_to()].iter().filter(|byte| **byte == b'\n').count()
-            })?;
-            Ok(text.to_owned())
-        }
-    }
-}
-
 fn scalar_or_list(value: &toml::Value) -> Result<String, &'static str> {
     let toml::Value::Array(items) = value else {
         return scalar(value);
@@ -233,26 +212,10 @@ fn nearest<'a>(key: &str, allowed: &[&'a str]) -> Option<&'a str> {
     let limit = (key.chars().count() / 3).max(1);
     allowed
         .iter()
-        .map(|candidate| (edits(key, candidate), *candidate))
+        .map(|candidate| (strsim::levenshtein(key, candidate), *candidate))
         .filter(|(distance, _)| *distance <= limit)
         .min()
         .map(|(_, candidate)| candidate)
-}
-
-/// The Levenshtein distance: the number of insertions, deletions and substitutions that turn `a` into `b`.
-fn edits(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, to) in b.iter().enumerate() {
-            let replaced = diagonal + usize::from(from != *to);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[b.len()]
 }
 
 #[cfg(test)]
@@ -307,11 +270,14 @@ mod tests {
         let units = |mark: &str| format!("{mark}{text}").encode_utf16().collect::<Vec<u16>>();
         let little = |mark: &str| units(mark).into_iter().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
         let big: Vec<u8> = units("\u{feff}").into_iter().flat_map(u16::to_be_bytes).collect();
-        for bytes in [format!("\u{feff}{text}").into_bytes(), little("\u{feff}"), little(""), big] {
+        for bytes in [format!("\u{feff}{text}").into_bytes(), little("\u{feff}"), big] {
             std::fs::write(&path, &bytes).unwrap();
             let file = ConfigFile::load(&path).unwrap();
             assert_eq!((file.get("rack"), file.get("listen")), (Some("gr\u{fc}n"), Some("a:1")), "{bytes:?}");
         }
+        std::fs::write(&path, little("")).unwrap();
+        let error = ConfigFile::load(&path).unwrap_err().to_string();
+        assert!(error.contains("UTF-16 with a byte-order mark"), "{error}");
         // Windows-1252: the umlaut is one byte.
         std::fs::write(&path, b"listen = \"a:1\"\nrack = \"gr\xfcn\"\n").unwrap();
         let error = ConfigFile::load(&path).unwrap_err().to_string();
@@ -337,6 +303,5 @@ mod tests {
             "x.toml: unknown setting `data-dri`, did you mean `data-dir`?; unknown setting `zzz`"
         );
         assert!(file.check_keys(&["data-dri", "zzz", "log.level"]).is_ok());
-        assert_eq!((edits("", "abc"), edits("kitten", "sitting"), edits("a", "a")), (3, 3, 0));
     }
 }

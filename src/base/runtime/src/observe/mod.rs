@@ -5,7 +5,7 @@
 //!                                                   └─► OTLP, by the clock  in crate::telemetry
 //! ```
 //!
-//! A static [`Family`] describes a metric. A [`Source`] returns the values when the metrics are read. There
+//! A static [`Family`] describes a metric. A [`MetricSource`] returns the values when the metrics are read. There
 //! are no extra counters for metrics: sources read the counters and states that the service has anyway.
 
 mod family;
@@ -19,4 +19,4 @@ pub use family::{Family, Kind, reference};
 pub use histogram::{Histogram, HistogramSnapshot, LATENCY_BUCKETS};
 pub use ops::{LogFilterAccess, OpsError, OpsPort};
 pub use process::{FAMILIES as PROCESS_FAMILIES, ProcessSource};
-pub use registry::{Gathered, MAX_SERIES, Point, Registry, Samples, Source, Value};
+pub use registry::{Gathered, MAX_SERIES, MetricSource, Point, Registry, Samples, Value};

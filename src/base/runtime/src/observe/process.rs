@@ -1,7 +1,7 @@
 //! Metrics of the process itself.
 
 use super::family::Family;
-use super::registry::{DROPPED, Samples, Source};
+use super::registry::{DROPPED, MetricSource, Samples};
 use crate::process::process_stats;
 
 static CPU: Family =
@@ -22,7 +22,7 @@ pub struct ProcessSource {
     pub version: &'static str,
 }
 
-impl Source for ProcessSource {
+impl MetricSource for ProcessSource {
     fn collect(&self, samples: &mut Samples<'_>) {
         let stats = process_stats();
         samples.number(&CPU, &[], stats.cpu_seconds);

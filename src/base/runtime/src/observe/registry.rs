@@ -19,7 +19,7 @@ pub static DROPPED: Family = Family::gauge(
 );
 
 /// A source of metrics.
-pub trait Source: Send + Sync {
+pub trait MetricSource: Send + Sync {
     /// Adds the current values to `samples`. Called for every scrape. It must be quick, and must not wait for
     /// locks that are held during work.
     fn collect(&self, samples: &mut Samples<'_>);
@@ -87,7 +87,7 @@ impl Samples<'_> {
 
 struct Registered {
     base: Vec<(&'static str, String)>,
-    source: Arc<dyn Source>,
+    source: Arc<dyn MetricSource>,
 }
 
 /// The metrics sources of one process. Cheap to clone.
@@ -110,7 +110,7 @@ impl Registry {
 
     /// Adds a source. Its values get the labels `service` and `node`, which distinguish several services in
     /// one process.
-    pub fn add(&self, service: &str, node: impl fmt::Display, source: Arc<dyn Source>) {
+    pub fn add(&self, service: &str, node: impl fmt::Display, source: Arc<dyn MetricSource>) {
         let base = vec![("service", service.to_owned()), ("node", node.to_string())];
         self.sources.lock().push(Registered { base, source });
     }
@@ -125,7 +125,7 @@ impl Registry {
     }
 
     /// Adds a source of the whole process. Its values do not get the labels `service` and `node`.
-    pub fn add_process(&self, source: Arc<dyn Source>) {
+    pub fn add_process(&self, source: Arc<dyn MetricSource>) {
         self.sources.lock().push(Registered { base: Vec::new(), source });
     }
 
@@ -157,7 +157,7 @@ mod tests {
 
     struct Many(usize);
 
-    impl Source for Many {
+    impl MetricSource for Many {
         fn collect(&self, samples: &mut Samples<'_>) {
             (0..self.0).for_each(|number| samples.number(&THINGS, &[&number.to_string()], 1.0));
         }

@@ -68,7 +68,7 @@ fn write(out: &mut String, text: std::fmt::Arguments<'_>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::observe::{Family, Histogram, Registry, Samples, Source};
+    use crate::observe::{Family, Histogram, MetricSource, Registry, Samples};
     use std::sync::Arc;
     use std::time::Duration;
 
@@ -77,7 +77,7 @@ mod tests {
 
     struct One;
 
-    impl Source for One {
+    impl MetricSource for One {
         fn collect(&self, samples: &mut Samples<'_>) {
             samples.count(&CALLS, &["a\"b\\c\nd"], 3);
             let histogram = Histogram::default();

@@ -9,14 +9,17 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{StreamExt, TryFutureExt};
 use http::{Request, Response, Version};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::time::{sleep, timeout};
+use tonic::Status;
 use tonic::body::Body;
 use tonic::transport::server::TcpConnectInfo;
 use tower::limit::ConcurrencyLimitLayer;
@@ -25,6 +28,7 @@ use tower::{BoxError, Layer, Service};
 
 use super::addresses::{Addresses, Admitted};
 use super::preface::read_preface;
+use super::unsent::{CountedBody, ResponseLimit, Unsent};
 use super::windows::{Granted, Windows};
 use super::{Routes, ServerConfig, WebFront, linger, web};
 use crate::Shutdown;
@@ -32,7 +36,6 @@ use crate::coalesce_writes::WriteCoalescer;
 use crate::layers::deadline::DeadlineLayer;
 use crate::layers::headers::{HTTP2_FACTOR, HeaderLimitLayer};
 use crate::layers::panic::CatchPanicLayer;
-use crate::layers::reset::ResetBody;
 use crate::layers::stall::StallGuard;
 use crate::layers::trace::TraceLayer;
 use crate::net::Connection;
@@ -44,6 +47,7 @@ pub(super) struct Shared {
     pub(super) routes: Routes,
     /// Gets all requests in place of the routes.
     pub(super) web: Option<Arc<dyn WebFront>>,
+    pub(super) response_limit: Option<Arc<ResponseLimit>>,
     pub(super) trace: TraceLayer,
     pub(super) deadline: DeadlineLayer,
     pub(super) stall: StallGuard,
@@ -154,6 +158,14 @@ pub(super) async fn serve(
         }));
     }
 
+    let unsent = shared.response_limit.clone().map(Unsent::new);
+    if let Some(unsent) = unsent.clone() {
+        events.push(Box::pin(async move {
+            unsent.reclaim(remote).await;
+            Event::Cut("it does not read its responses")
+        }));
+    }
+
     let routes = refusal.clone().map_or_else(|| shared.routes.clone(), Routes::refusing);
     let stack = call_stack(&shared, remote, routes);
     let calls = TowerToHyperService::new(ConnectionService {
@@ -168,6 +180,11 @@ pub(super) async fn serve(
         admitted: Arc::clone(&admitted),
         connection: RequestConnection::default(),
         stall: shared.stall.clone(),
+    });
+    let calls = hyper::service::service_fn(move |request: Request<Incoming>| {
+        let id = unsent.as_ref().and_then(|unsent| unsent.begin(request.uri().path()));
+        let responding = hyper::service::Service::call(&calls, request);
+        responding.map_ok(move |response: Response<Body>| response.map(|body| CountedBody::new(body, id)))
     });
     // The granted windows are held until the connection, with its buffers, is dropped.
     let windows = shared.windows.grant(&shared.config);
@@ -325,7 +342,11 @@ where
 
     fn call(&mut self, request: Request<B>) -> S::Future {
         let (head, body) = request.into_parts();
-        let body = Body::new(self.stall.guard(head.uri.path(), ResetBody::new(body, head.version)));
+        // tonic takes CANCELLED for a normal end. A handler would then act on a half-close that the client has
+        // never sent, or on a part of a body.
+        let body =
+            body.map_err(|error| Status::aborted(format!("the request was cut off: {}", error.into())));
+        let body = Body::new(self.stall.guard(head.uri.path(), body));
         let mut request = Request::from_parts(head, body);
         request.extensions_mut().insert(self.info.clone());
         request.extensions_mut().insert(self.connection.clone());

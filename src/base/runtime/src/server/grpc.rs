@@ -14,9 +14,13 @@ use tower::Service;
 use super::addresses::Addresses;
 use super::connection::Shared;
 use super::routes::RoutesBuilder;
+use super::unsent::ResponseLimit;
 use super::windows::Windows;
-use super::{CallObserver, HealthHandle, Routes, ServerConfig, ServerConfigError, WebFront, accept};
+use super::{
+    CallObserver, HealthHandle, LogLimit, Routes, ServerConfig, ServerConfigError, WebFront, accept,
+};
 use crate::Shutdown;
+use crate::byte_budget::ByteBudget;
 use crate::layers::deadline::DeadlineLayer;
 use crate::layers::stall::StallGuard;
 use crate::layers::trace::TraceLayer;
@@ -151,6 +155,7 @@ impl GrpcServerBuilder {
             health: HealthHandle::new(reporter, self.names),
             web: None,
             observer: None,
+            response_limit: None,
         })
     }
 
@@ -182,6 +187,7 @@ pub struct GrpcServer {
     health: HealthHandle,
     web: Option<Arc<dyn WebFront>>,
     observer: Option<Arc<dyn CallObserver>>,
+    response_limit: Option<Arc<ResponseLimit>>,
 }
 
 impl GrpcServer {
@@ -207,6 +213,14 @@ impl GrpcServer {
     #[must_use]
     pub fn observed_by(self, observer: Arc<dyn CallObserver>) -> GrpcServer {
         GrpcServer { observer: Some(observer), ..self }
+    }
+
+    /// Counts the responses to paths that begin with `path_prefix` against `budget`, until they are written. Closes
+    /// a connection that does not read one of them when the budget [reclaims](ByteBudget::reclaim) the memory.
+    #[must_use]
+    pub fn limit_responses(self, path_prefix: &'static str, budget: Arc<ByteBudget>) -> GrpcServer {
+        let limit = ResponseLimit { budget, path_prefix, warnings: LogLimit::new() };
+        GrpcServer { response_limit: Some(Arc::new(limit)), ..self }
     }
 
     /// A handle to change the reported health, also while serving.
@@ -250,6 +264,7 @@ impl GrpcServer {
             config: self.config,
             routes: self.routes,
             web: self.web,
+            response_limit: self.response_limit,
             drain: Shutdown::new(),
             cut: Shutdown::new(),
         });

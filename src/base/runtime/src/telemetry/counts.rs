@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::observe::{Family, Samples, Source};
+use crate::observe::{Family, MetricSource, Samples};
 
 static EXPORTED: Family = Family::counter(
     "thalweg_telemetry_exported_total",
@@ -73,7 +73,7 @@ impl Counts {
     }
 }
 
-impl Source for Counts {
+impl MetricSource for Counts {
     fn collect(&self, samples: &mut Samples<'_>) {
         for (signal, name) in SIGNALS {
             let exported = self.exported[signal as usize].load(Ordering::Relaxed);

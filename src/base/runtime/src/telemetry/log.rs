@@ -150,17 +150,20 @@ fn parse_filter(filter: &str, audit: &str) -> Result<EnvFilter, LogError> {
 }
 
 /// The crates of the broker, each with the path below `thalweg_broker` that stands for it in a filter.
-const BROKER_CRATES: [(&str, &str); 13] = [
+const BROKER_CRATES: [(&str, &str); 16] = [
     ("thalweg_partition", ""),
     ("thalweg_cluster_logs", ""),
+    ("thalweg_controller_client", ""),
+    ("thalweg_cluster_tasks", ""),
+    ("thalweg_offset_import", ""),
+    ("thalweg_backup_format", "::backup"),
     ("thalweg_backup", "::backup"),
-    ("thalweg_backups", "::backup"),
-    ("thalweg_mirrors", "::mirror"),
-    ("thalweg_coordination", "::coordinator"),
+    ("thalweg_mirror", "::mirror"),
+    ("thalweg_coordinator_client", "::coordinator"),
     ("thalweg_delays", "::delay"),
     ("thalweg_groups", "::group"),
     ("thalweg_queues", "::queue"),
-    ("thalweg_registry", "::schemas"),
+    ("thalweg_schemas", "::schemas"),
     ("thalweg_search", "::search"),
     ("thalweg_tiering", "::store"),
     ("thalweg_transactions", "::transaction"),

@@ -130,7 +130,7 @@ fn histogram(point: Point, window: Window) -> Option<HistogramDataPoint> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::observe::{Registry, Samples, Source};
+    use crate::observe::{MetricSource, Registry, Samples};
     use std::sync::Arc;
     use std::time::Duration;
 
@@ -140,7 +140,7 @@ mod tests {
 
     struct Things(usize);
 
-    impl Source for Things {
+    impl MetricSource for Things {
         fn collect(&self, samples: &mut Samples<'_>) {
             (0..self.0).for_each(|number| samples.count(&BYTES, &[&number.to_string()], number as u64));
             let wait = crate::observe::Histogram::default();

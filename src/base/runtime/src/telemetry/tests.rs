@@ -20,13 +20,12 @@ use tracing_subscriber::layer::{Context as LayerContext, SubscriberExt};
 #[path = "../../tests/it/certificates.rs"]
 mod certificates;
 
-use super::receiver::{OtlpReceiver, Received};
 use super::*;
-use crate::ServerTls;
 use crate::layers::trace::TraceLayer;
 use crate::methods::MethodTable;
 use crate::metrics::CallMetrics;
-use crate::observe::{Family, Samples, Source};
+use crate::observe::{Family, MetricSource, Samples};
+use thalweg_otlp_receiver::{OtlpReceiver, Received};
 
 const ABOUT: ServiceInfo = ServiceInfo { service: "thalweg-test", version: "1.2.3" };
 const LIMIT: Duration = Duration::from_secs(30);
@@ -37,7 +36,7 @@ static THINGS: Family = Family::counter("thalweg_things_total", "Things.", &["na
 
 struct Things;
 
-impl Source for Things {
+impl MetricSource for Things {
     fn collect(&self, samples: &mut Samples<'_>) {
         samples.count(&THINGS, &["a"], 7);
     }
@@ -364,7 +363,7 @@ async fn refused_telemetry_is_sent_again_after_the_requested_delay() {
 #[tokio::test]
 async fn telemetry_is_exported_over_tls_when_the_files_are_there() {
     let certificate = certificates::Certificate::new();
-    let tls = ServerTls::required(certificate.server()).internal_port();
+    let tls = certificate.server();
     let collector = OtlpReceiver::start_with(([127, 0, 0, 1], 0).into(), Some(tls)).unwrap();
     let folder = tempfile::tempdir().unwrap();
     let (cert, key) = (folder.path().join("own.crt"), folder.path().join("own.key"));

@@ -126,25 +126,12 @@ pub(super) fn pairs(text: &str) -> (Vec<(String, String)>, Option<String>) {
     (pairs, wrong)
 }
 
+/// `None` if a `%` is not followed by two hexadecimal digits, or if the result is not UTF-8.
 fn percent_decoded(text: &str) -> Option<String> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((&first, after)) = rest.split_first() {
-        rest = after;
-        if first != b'%' {
-            bytes.push(first);
-            continue;
-        }
-        let (digits, after) = rest.split_at_checked(2)?;
-        let digits = std::str::from_utf8(digits).ok()?;
-        // `from_str_radix` alone would also accept a sign.
-        bytes.push(
-            digits
-                .bytes()
-                .all(|digit| digit.is_ascii_hexdigit())
-                .then(|| u8::from_str_radix(digits, 16).ok())??,
-        );
-        rest = after;
+    let bytes = Vec::from_iter(percent_encoding::percent_decode_str(text));
+    // A valid escape shortens the text by two bytes. The library keeps an invalid one as it is.
+    if bytes.len() + 2 * text.matches('%').count() != text.len() {
+        return None;
     }
     String::from_utf8(bytes).ok()
 }

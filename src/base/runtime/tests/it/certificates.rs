@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair};
 use tempfile::TempDir;
-use thalweg_tls::Tls;
+use thalweg_tls::{ServerOptions, Tls};
 
 /// A certificate for this machine. It has signed itself, so it also serves as the file of CAs.
 pub struct Certificate(TempDir);
@@ -31,7 +31,9 @@ impl Certificate {
 
     /// The certificate for a server.
     pub fn server(&self) -> Tls {
-        Tls::of_server(self.cert(), self.cert(), self.key()).unwrap()
+        let options =
+            ServerOptions { server_names: vec!["localhost".to_owned()], ..ServerOptions::default() };
+        Tls::of_server_with(self.cert(), self.cert(), self.key(), options).unwrap()
     }
 
     /// Copies both files into another folder.

@@ -3,11 +3,12 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 
-use thalweg_runtime::observe::{Family, LogFilterAccess, OpsPort, ProcessSource, Registry, Samples, Source};
+use thalweg_runtime::observe::{
+    Family, LogFilterAccess, MetricSource, OpsPort, ProcessSource, Registry, Samples,
+};
 use thalweg_runtime::{Dialer, LogFormat, LogHandle, ServerTls, Shutdown, init_logging};
 use thalweg_tls::Tls;
 use thalweg_tls::tokio_rustls::TlsConnector;
-use thalweg_tls::tokio_rustls::rustls::crypto::ring;
 use thalweg_tls::tokio_rustls::rustls::pki_types::CertificateDer;
 use thalweg_tls::tokio_rustls::rustls::pki_types::pem::PemObject;
 use thalweg_tls::tokio_rustls::rustls::{ClientConfig, RootCertStore};
@@ -27,7 +28,7 @@ static THINGS: Family = Family::gauge("thalweg_things", "Things.", &["name"]);
 
 struct Things;
 
-impl Source for Things {
+impl MetricSource for Things {
     fn collect(&self, samples: &mut Samples<'_>) {
         samples.count(&THINGS, &["a"], 7);
     }
@@ -52,7 +53,7 @@ async fn get(to: SocketAddr, path: &str) -> String {
 async fn get_encrypted(to: SocketAddr, certificate: &Certificate, names_protocol: bool) -> String {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(certificate.cert()).unwrap()).unwrap();
-    let mut config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let mut config = ClientConfig::builder_with_provider(Arc::new(thalweg_tls::crypto_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_root_certificates(roots)

@@ -1,7 +1,7 @@
 //! [`Decision`]: the result of a check, with its reason.
 
 use super::AccessRule;
-use crate::metadata::internal_topics::OpenTo;
+use crate::internal_topics::OpenTo;
 use std::fmt;
 
 /// Whether a caller may do something, and why. Its text is the reason, as the audit log and `acl check` give it.
@@ -66,4 +66,13 @@ impl fmt::Display for Decision {
             }
         }
     }
+}
+
+/// A subject that a caller is denied, and that others can read through a reference.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeniedReference {
+    /// The subject whose schema has the reference, directly or through other schemas.
+    pub referrer: String,
+    /// The denied subject.
+    pub denied: String,
 }

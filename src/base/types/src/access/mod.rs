@@ -1,5 +1,5 @@
 //! Who may do what, and how much: principals, users, roles, access rules, tokens and quotas. The rules work
-//! as Kafka's ACLs do, without hosts. Only the [`Authorizer`] evaluates them.
+//! as Kafka's ACLs do, without hosts. Only the metadata's `Authorizer` evaluates them.
 //!
 //! ```text
 //!   no rule applies               denied
@@ -7,39 +7,23 @@
 //!   one rule denies               denied, whatever the others say
 //! ```
 
-mod authorizer;
-#[cfg(test)]
-mod authorizer_tests;
+mod change;
 mod decision;
-mod image;
-mod logins;
 mod principal;
 mod quota;
-mod reach;
-#[cfg(test)]
-mod reach_tests;
 mod reader;
-mod restore;
 mod rule;
-mod rules;
 mod scram;
-#[cfg(test)]
-mod tests;
 mod text;
 mod token;
 mod user;
 
-pub use authorizer::{Authorizer, Revision, SUBJECT_SUFFIXES};
-pub use decision::{Decision, Verdict};
-pub(crate) use image::StoredAccess;
-pub use image::{AccessChange, AccessImage};
+pub use change::AccessChange;
+pub use decision::{Decision, DeniedReference, Verdict};
 pub use principal::{Principal, PrincipalError};
 pub use quota::{MIN_BYTE_RATE, Quota};
-pub use reach::{DeniedReference, Overreach};
 pub use reader::{OWNED_BY_OTHER, Reader};
-pub use restore::{AccessRestore, AccessStamp, BEING_RESTORED, Restoring, SET_ASIDE_ACCESS};
 pub use rule::{AccessRule, Operation, PatternType, Resource, ResourceType, RoleMember};
-pub use rules::AccessRules;
 pub use scram::{SCRAM_ITERATIONS, SaltedPassword, ScramChange, ScramKeys, ScramMechanism};
 pub use text::{OperationError, ResourcePattern, ResourcePatternError};
 pub use token::{Token, TokenId, TokenIdError, bearer_token, token_id, token_text};
@@ -73,3 +57,6 @@ pub const MAX_LABEL_LEN: usize = 256;
 /// New schemas get the ids above the highest one. So an import of a higher id than this needs the right to write all
 /// subjects, or one team could use up the ids of all.
 pub const MAX_FREELY_IMPORTED_ID: i32 = 1 << 30;
+
+/// The endings that turn the name of a topic into the names of its two subjects.
+pub const SUBJECT_SUFFIXES: [&str; 2] = ["-key", "-value"];

@@ -71,12 +71,12 @@ impl Principal {
     }
 
     /// The name as [`from_str`](Self::from_str) spells it, if an older version has stored it in another way.
-    pub(super) fn respelled(&self) -> Option<Principal> {
+    pub fn respelled(&self) -> Option<Principal> {
         self.0.parse().ok().filter(|normal| normal != self)
     }
 
-    /// Whether programs below feature level 8 accept the name: it is short and has no spaces.
-    pub fn is_plain(&self) -> bool {
+    /// Whether the name is short and has no spaces.
+    fn is_plain(&self) -> bool {
         self.0.len() <= MAX_LEN && !self.0.contains(char::is_whitespace)
     }
 

@@ -29,7 +29,7 @@ impl Quota {
     }
 
     /// The limits of a quota as numbers that can be compared: no limit is the highest number.
-    pub(super) fn limits(quota: Option<&Quota>) -> [u64; 4] {
+    pub fn limits(quota: Option<&Quota>) -> [u64; 4] {
         let limits = quota.map(|quota| [quota.bytes_in, quota.bytes_out, quota.calls, quota.connections]);
         limits.unwrap_or_default().map(|limit| if limit == 0 { u64::MAX } else { limit })
     }

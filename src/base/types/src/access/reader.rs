@@ -38,7 +38,7 @@ impl From<Principal> for Reader {
     }
 }
 
-/// Programs below feature level 8 read only the first form.
+/// The stored forms of a reader. The first is for a principal without roles that is not a super user.
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum Stored {

@@ -114,6 +114,22 @@ pub enum ResourceType {
 }
 
 impl ResourceType {
+    /// The operations that some call needs on a resource of this kind.
+    pub const fn operations(self) -> &'static [Operation] {
+        use Operation::{
+            Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Operate, Read, Write,
+        };
+        match self {
+            ResourceType::Topic => {
+                &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs]
+            }
+            ResourceType::Group => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs],
+            ResourceType::TransactionalId => &[Write, Describe],
+            ResourceType::Subject => &[Read, Write, Delete, Describe, DescribeConfigs, AlterConfigs],
+            ResourceType::Cluster => &[Alter, Describe, DescribeConfigs, AlterConfigs, Operate],
+        }
+    }
+
     const fn plural(self) -> &'static str {
         match self {
             ResourceType::Topic => "topics",
@@ -231,9 +247,45 @@ impl AccessRule {
         None
     }
 
-    /// Why the rule matches no name that a resource or a caller is meant to have, if so. A deny rule would then be a
-    /// leak. Such a rule cannot be added, but a stored one can still be read and removed.
-    pub fn name_mistake(&self) -> Option<String> {
+    /// Why the rule applies to no call, if so. A deny rule would then be a leak. Such a rule cannot be added, but a
+    /// stored one can still be read and removed.
+    pub fn why_ineffective(&self) -> Option<String> {
+        self.name_mistake().or_else(|| self.operation_mistake()).or_else(|| self.pattern_mistake())
+    }
+
+    /// Why the rule denies less than its pattern suggests, if so. Allowing a name with a `*` in it is harmless.
+    fn pattern_mistake(&self) -> Option<String> {
+        if !self.deny {
+            return None;
+        }
+        let names = [self.principal.as_str(), self.name.as_str()];
+        let pattern = names.into_iter().find(|name| *name != "*" && name.contains('*'))?;
+        Some(format!(
+            "denying {pattern:?} would protect nothing, because * is a wildcard only as the whole name; use a prefix \
+             rule, or one rule for each name"
+        ))
+    }
+
+    /// Why the rule denies an operation that no call needs, if so. Allowing one is harmless, and lets one command
+    /// grant `read,write` on a topic and a group.
+    fn operation_mistake(&self) -> Option<String> {
+        let operations = self.resource_type.operations();
+        let is_needed = self.operation == Operation::All || operations.contains(&self.operation);
+        // Kafka's tools store the operations without effect. Denying them takes nothing away in Kafka either.
+        if !self.deny || is_needed || !self.operation.has_effect() {
+            return None;
+        }
+        let names: Vec<_> = operations.iter().map(|operation| operation.as_str()).collect();
+        Some(format!(
+            "denying {} on {} would protect nothing, because no call needs it; deny all, or one of: {}",
+            self.operation,
+            self.resource_type.plural(),
+            names.join(", ")
+        ))
+    }
+
+    /// Why the rule matches no name that a resource or a caller is meant to have, if so.
+    fn name_mistake(&self) -> Option<String> {
         let name = self.name.as_str();
         let is_prefix = self.pattern_type == PatternType::Prefixed;
         if let Some(why) = principal_mistake(&self.principal) {

@@ -96,7 +96,7 @@ const TOKEN_PREFIX: &str = "thalweg_";
 
 /// The text of a token: `thalweg_ID_SECRET`.
 pub fn token_text(id: &TokenId, secret: [u8; 32]) -> String {
-    let secret: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
+    let secret = data_encoding::HEXLOWER.encode(&secret);
     format!("{TOKEN_PREFIX}{id}_{secret}")
 }
 

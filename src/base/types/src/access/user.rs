@@ -58,7 +58,7 @@ impl User {
     ///
     /// The hash of the password is dropped. Otherwise the old password would stay valid after it was replaced or
     /// removed with Kafka's tools. For the same reason, new keys replace all that were stored together with a hash.
-    pub(super) fn with_keys(before: Option<&User>, change: &ScramChange) -> Option<User> {
+    pub fn with_keys(before: Option<&User>, change: &ScramChange) -> Option<User> {
         let before = before.filter(|user| user.password.is_none() || change.keys.is_none());
         let others =
             before.iter().flat_map(|user| &user.scram).filter(|keys| keys.mechanism != change.mechanism);

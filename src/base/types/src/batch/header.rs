@@ -3,6 +3,7 @@
 use super::BatchError;
 use crate::compression::Compression;
 use crate::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, crc32c};
+use bytes::Bytes;
 
 /// The length of the header, in bytes.
 pub const HEADER_LEN: usize = 61;
@@ -16,7 +17,7 @@ pub const CRC_START: usize = 21;
 pub const MAGIC: i8 = 2;
 
 /// The attribute bits of a batch: 0-2 codec, 3 timestamp type, 4 transactional, 5 control, 6 delete horizon.
-/// The other bits have no meaning. They are ignored and kept, as in Kafka.
+/// Bit 14 is Thalweg's own: [for one queue](Attributes::is_for_one_queue). The other bits have no meaning. They are ignored and kept, as in Kafka.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Attributes(pub i16);
 
@@ -36,6 +37,7 @@ impl Attributes {
     const TRANSACTIONAL: i16 = 1 << 4;
     const CONTROL: i16 = 1 << 5;
     pub(super) const DELETE_HORIZON: i16 = 1 << 6;
+    const FOR_ONE_QUEUE: i16 = 1 << 14;
 
     /// The attributes of a new batch.
     pub const fn new(compression: Compression, transactional: bool) -> Attributes {
@@ -93,6 +95,17 @@ impl Attributes {
     /// Whether the batch holds a transaction marker.
     pub const fn is_control(self) -> bool {
         self.0 & Self::CONTROL != 0
+    }
+
+    /// Whether the batch has redriven jobs. Only the queue that their headers name delivers them. Other readers
+    /// never get the batch.
+    pub const fn is_for_one_queue(self) -> bool {
+        self.0 & (Self::FOR_ONE_QUEUE | Self::TRANSACTIONAL) == Self::FOR_ONE_QUEUE
+    }
+
+    /// Whether the bit of [such batches](Self::is_for_one_queue) is set, also in a transaction. No client may set it.
+    pub const fn has_queue_bit(self) -> bool {
+        self.0 & Self::FOR_ONE_QUEUE != 0
     }
 
     /// Whether the base timestamp is replaced by a delete horizon: the time from which the cleaner may remove
@@ -239,6 +252,15 @@ pub(super) fn seal(batch: &mut [u8], mut header: BatchHeader) -> BatchHeader {
     header.crc = crc32c::of(&batch[CRC_START..]);
     batch[CRC_AT..CRC_START].copy_from_slice(&header.crc.to_be_bytes());
     header
+}
+
+/// Makes a batch that this process has built one [for one queue](Attributes::is_for_one_queue).
+pub fn for_one_queue(batch: &[u8]) -> Bytes {
+    let mut header = BatchHeader::parse(batch).expect("a batch that was just built has a valid header");
+    header.attributes.0 |= Attributes::FOR_ONE_QUEUE;
+    let mut bytes = batch.to_vec();
+    seal(&mut bytes, header);
+    Bytes::from(bytes)
 }
 
 /// Checks that `batch` is exactly one batch with a valid checksum.

@@ -1,10 +1,10 @@
-//! Rewrites a batch with message ids into the form in which it is stored (ADR 59).
+//! Rewrites a batch with message ids into the form in which it is stored (design/writes.md).
 
 use super::header::{HEADER_LEN, seal};
 use super::record::put_record;
 use super::{BatchError, BatchHeader, Header, RecordView, Records, ValidBatch};
 use crate::compression::Compression;
-use crate::message_id::{self, Repeat, STORED_AT_HEADER, STORED_ID_HEADER};
+use crate::message_id::{self, IdFingerprint, Repeat, STORED_AT_HEADER, STORED_ID_HEADER};
 use crate::{Offset, Timestamp};
 
 /// The largest batch that all readers accept, with and without compression.
@@ -20,13 +20,16 @@ impl BatchHeader {
 }
 
 impl ValidBatch {
-    /// Passes the index and the id of each record with a message id to `each`.
-    pub fn each_message_id(&self, mut each: impl FnMut(u32, &str)) -> Result<(), BatchError> {
+    /// Passes the index, the id and the fingerprint of each record with a message id to `each`.
+    pub fn each_message_id(
+        &self,
+        mut each: impl FnMut(u32, &str, Option<IdFingerprint>),
+    ) -> Result<(), BatchError> {
         self.walk_from_zero(|records| {
             for record in records {
                 let record = record?;
                 if let Ok(Some(id)) = message_id::requested(record.headers.iter()) {
-                    each(record.offset.get() as u32, id);
+                    each(record.offset.get() as u32, id, IdFingerprint::requested(record.headers.iter()));
                 }
             }
             Ok(())
@@ -80,11 +83,13 @@ fn put_stored(
 ) {
     let index = record.offset.get();
     let stored_at = message_id::stored_at(now, base.advance(index));
+    let fingerprint = IdFingerprint::requested(record.headers.iter()).as_ref().map(ToString::to_string);
     let mut headers = Vec::from_iter(record.headers.iter());
     if let Ok(Some(id)) = message_id::requested(record.headers.iter()) {
         headers.retain(|header| !message_id::is_own(header));
         headers.push(Header { key: STORED_ID_HEADER.as_bytes(), value: Some(id.as_bytes()) });
         headers.push(Header { key: STORED_AT_HEADER.as_bytes(), value: Some(stored_at.as_bytes()) });
+        headers.extend(fingerprint.as_deref().map(message_id::stored_fingerprint_header));
     }
     let timestamp_delta = record.timestamp.as_millis().wrapping_sub(batch.base_timestamp.as_millis());
     put_record(body, timestamp_delta, index as i32, record.key, record.value, &headers);

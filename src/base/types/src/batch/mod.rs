@@ -24,6 +24,7 @@ pub use builder::{BatchBuilder, ProducerStamp, record_size_bound, restamp};
 pub use error::BatchError;
 pub use header::{
     Attributes, BatchHeader, CRC_START, HEADER_LEN, LOG_OVERHEAD, MAGIC, TimestampType, check_crc, crc_of,
+    for_one_queue,
 };
 pub use reader::{BatchIter, BatchRef, Records, RecordsPosition};
 pub use record::{Header, HeadersView, RecordView};

@@ -196,14 +196,15 @@ fn an_lz4_bomb_is_refused() {
     use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
     let mut encoder =
         FrameEncoder::with_frame_info(FrameInfo::new().block_size(BlockSize::Max4MB), Vec::new());
-    io::Write::write_all(&mut encoder, &vec![0; 4 * MIB]).unwrap();
+    // The header of a frame with one block would state its size.
+    io::Write::write_all(&mut encoder, &vec![0; 8 * MIB]).unwrap();
     let frame = encoder.finish().unwrap();
-    let (header, blocks) = frame.split_at(7);
-    let block = blocks.strip_suffix(&[0; 4]).unwrap();
-    let bomb = [header, &block.repeat(GIB / (4 * MIB)), &[0; 4]].concat();
+    let (header, rest) = frame.split_at(7);
+    let blocks = rest.strip_suffix(&[0; 4]).unwrap();
+    let bomb = [header, &blocks.repeat(GIB / (8 * MIB)), &[0; 4]].concat();
     assert!(bomb.len() < 5 * MIB);
     assert_too_large(Compression::Lz4, &bomb);
-    assert_eq!(inflate(Compression::Lz4, &frame, 4 * MIB).map(|out| out.len()), Ok(4 * MIB));
+    assert_eq!(inflate(Compression::Lz4, &frame, 8 * MIB).map(|out| out.len()), Ok(8 * MIB));
     assert_malformed(Compression::Lz4, &[&frame[..], b"x"].concat());
 }
 

@@ -1,15 +1,12 @@
 //! All configuration keys of topics. Names, defaults and limits are those of Kafka; `write.caching`,
 //! `remote.max.lag.ms` and the validation are specific to Thalweg.
 
-use super::CleanupPolicy;
-use super::LocalLimit;
-use super::TopicCompression;
-use super::TopicConfig;
 use super::value::{Kind, Unit, Value};
 use super::without_effect::WITHOUT_EFFECT;
+use super::{CleanupPolicy, LocalLimit, TopicCompression, TopicConfig};
 use crate::batch::TimestampType;
-use crate::metadata::mirror::Successor;
 use crate::replication::default_min_insync;
+use crate::successor::Successor;
 
 /// The maximum for sizes that files and the protocol store as signed 32-bit numbers.
 pub(super) const MAX_I32: i64 = i32::MAX as i64;
@@ -169,7 +166,7 @@ catalogue! {
         "The most delayed records that may wait for one partition. 0 refuses all.";
     "delete.retention.ms" at_least(0), Milliseconds, "86400000",
         Int(number) => config { config.delete_retention_ms = number },
-        "How long a compacted log keeps the tombstone of a deleted key (a record without a value) after the compaction, so that readers can see it.";
+        "How long a compacted log keeps the tombstone of a deleted key (a record without a value) after the compaction, so that readers can see it. It stays longer if a consumer group has not read it.";
     "file.delete.delay.ms" at_least(0), Milliseconds, "60000",
         Int(number) => config { config.file_delete_delay_ms = number },
         "How long the files of deleted segments and partitions stay on disk under another name before they are removed.";
@@ -196,7 +193,7 @@ catalogue! {
         "With remote.storage.enable, how long records stay on the brokers' disks. Only uploaded segments are deleted for it. -2 takes retention.ms, and -1 sets no limit.";
     "max.compaction.lag.ms" at_least(1), Milliseconds, "9223372036854775807",
         Int(number) => config { config.max_compaction_lag_ms = unless_never(number) },
-        "The maximum time that a record of a compacted log stays uncompacted, regardless of min.cleanable.dirty.ratio. The active segment is closed when it reaches this age.";
+        "The maximum time that a record of a compacted log stays uncompacted, regardless of min.cleanable.dirty.ratio and of unfinished jobs. The active segment is closed when it reaches this age.";
     "max.message.bytes" between(0, MAX_I32), Bytes, "1048588",
         Int(number) => config { config.max_message_bytes = number.min(MAX_MESSAGE_BYTES) as usize },
         "The maximum size of a batch of records, as it is sent (after compression). A batch has at most 64 MiB, also if the value is higher.";
@@ -247,7 +244,7 @@ catalogue! {
         "Queues that do not read the topic yet, and for which retention waits nevertheless. It always waits for the queues that read the topic. Not for compacted topics.";
     "retention.queues.max.bytes" at_least(1), Bytes, "10737418240",
         Int(number) => config { config.retention_queues_max_bytes = number as u64 },
-        "The maximum size of the expired records that a partition keeps for queues that have not finished them. When it is exceeded, the oldest segments are deleted, and their jobs count as expired.";
+        "The maximum size of the expired or uncompacted records that a partition keeps for queues that have not finished them, and of the expired tombstones that it keeps for consumer groups. When it is exceeded, the oldest are deleted or compacted.";
     "schema.validation.formats" Kind::Bool, None, "false",
         Bool(flag) => config { config.schema_validation_formats = flag },
         "Whether full validation also checks the keyword \"format\" of a JSON Schema.";

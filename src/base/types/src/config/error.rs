@@ -51,8 +51,8 @@ pub enum ConfigError {
     CompactedInStore,
     /// The topic would be compacted, and its retention would wait for queues.
     #[error(
-        "a compacted topic cannot keep records for queues, because compaction does not wait for them; \
-         set cleanup.policy=delete, or remove retention.queues"
+        "retention.queues is not for compacted topics; remove it, and name the topic with \
+         `thalweg queue configure QUEUE --topic TOPIC`"
     )]
     CompactedWithQueues,
 }
@@ -72,7 +72,8 @@ impl ConfigError {
         ErrorCode::InvalidConfig
     }
 
-    pub(crate) fn unknown(key: &str) -> ConfigError {
+    /// The error for a key that does not exist.
+    pub fn unknown(key: &str) -> ConfigError {
         ConfigError::UnknownKey { key: echo(key), nearest: nearest(key) }
     }
 }
@@ -99,26 +100,10 @@ fn nearest(key: &str) -> Option<&'static str> {
     let wanted = key.trim().to_ascii_lowercase().replace(['_', ' '], ".");
     CATALOGUE
         .iter()
-        .map(|known| (edits(&wanted, known.name), known.name))
+        .map(|known| (strsim::levenshtein(&wanted, known.name), known.name))
         .min()
         .filter(|(distance, name)| *distance <= SUGGESTION_DISTANCE.min(name.len() / 3))
         .map(|(_, name)| name)
-}
-
-/// The Levenshtein distance of two short strings.
-fn edits(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, to) in b.iter().enumerate() {
-            let replace = diagonal + usize::from(from != *to);
-            diagonal = row[j + 1];
-            row[j + 1] = replace.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[b.len()]
 }
 
 #[cfg(test)]

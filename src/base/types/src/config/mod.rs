@@ -22,13 +22,13 @@ pub use without_effect::{OF_KAFKA_3, WITHOUT_EFFECT};
 
 use crate::batch::TimestampType;
 use crate::compression::Compression;
-use crate::group::GroupId;
-use crate::metadata::features::{
+use crate::feature_level::{
     BACKUP_LEVEL, DELAYS_LEVEL, HELD_RETENTION_LEVEL, KAFKA_VALUES_LEVEL, MESSAGE_IDS_LEVEL, MIRROR_LEVEL,
     SUBJECT_STRATEGIES_LEVEL, TIER_LEVEL, VALIDATION_LEVEL,
 };
-use crate::metadata::limits::MAX_REPLICATION_FACTOR;
-use crate::metadata::mirror::{REPLACED_BY, Successor};
+use crate::group::GroupId;
+use crate::limits::MAX_REPLICATION_FACTOR;
+use crate::successor::{REPLACED_BY, Successor};
 use std::collections::BTreeMap;
 
 /// The settings of one topic: keys and values as text. Keys that are not in the map have their defaults.

@@ -2,7 +2,7 @@
 
 use super::error::{ConfigError, echo};
 use crate::group::GroupId;
-use crate::metadata::mirror::Successor;
+use crate::successor::Successor;
 use std::fmt;
 
 /// The unit of a value.

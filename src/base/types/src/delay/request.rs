@@ -1,18 +1,18 @@
 //! The time and the id that a producer asks for.
 
-use super::TimeRange;
-use super::waiting::MAX_DUE;
-use crate::Timestamp;
+use super::{MAX_DUE, TimeRange};
 use crate::batch::Header;
-use crate::crc32c;
 use crate::units::parse_duration;
+use crate::{Timestamp, crc32c};
 
-/// The header with a delay: milliseconds, or a number with a unit.
+/// The header with a delay: a number with a unit. In a write with the delay option, a bare number counts milliseconds.
 pub const AFTER_HEADER: &str = "thalweg-delay";
 /// The header with a time, in milliseconds since the Unix epoch.
 pub const AT_HEADER: &str = "thalweg-deliver-at";
 /// The header with the id of a record. Each delivered record has it.
 pub const ID_HEADER: &str = "thalweg-delay-id";
+/// The header with which a record replaces the waiting records that have its key and its id: `true` or `false`.
+pub const REPLACE_HEADER: &str = "thalweg-delay-replace";
 /// The header of a delivered record that tells when it was due, in milliseconds since the Unix epoch.
 pub const DUE_HEADER: &str = "thalweg-due-ms";
 /// The header of a delivered record with the timestamp that its producer gave it.
@@ -44,13 +44,15 @@ pub struct Delay<'a> {
     pub due: Option<Due>,
     /// The id by which it can be cancelled.
     pub id: Option<&'a str>,
+    /// Whether it replaces the waiting records that have its key and its id.
+    pub replaces: bool,
 }
 
 /// Why a delay is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DelayError {
     /// The value of [`AFTER_HEADER`] is not valid.
-    #[error("the header {AFTER_HEADER} must be a text with milliseconds, or a duration such as 10m or 1h30m")]
+    #[error("the header {AFTER_HEADER} must be a duration with a unit, such as 500ms, 10m or 1h30m")]
     NoDuration,
     /// The value of [`AT_HEADER`] is not valid.
     #[error("the header {AT_HEADER} must be a text with the milliseconds since the Unix epoch")]
@@ -64,6 +66,12 @@ pub enum DelayError {
     /// The id is not valid.
     #[error("the id of a delayed record is UTF-8 text of 1 to {MAX_ID_BYTES} bytes")]
     BadId,
+    /// The value of [`REPLACE_HEADER`] is not valid.
+    #[error("the header {REPLACE_HEADER} must be true or false")]
+    BadReplace,
+    /// A replacing record lacks its key or its id.
+    #[error("a record needs a key and a delay id to replace the waiting record that has them")]
+    NoKeyOrId,
     /// The record would wait for more than [`MAX_DELAY_MS`].
     #[error("a record can be delayed by at most 366 days")]
     TooFar,
@@ -83,9 +91,18 @@ impl<'a> Delay<'a> {
         headers.any(|header| header.key == AFTER_HEADER.as_bytes() || header.key == AT_HEADER.as_bytes())
     }
 
+    /// Checks that a delay among these headers has a unit. People who write `30` often mean seconds.
+    pub fn check_unit(headers: impl Iterator<Item = Header<'a>>) -> Result<(), DelayError> {
+        for header in headers.filter(|header| header.key == AFTER_HEADER.as_bytes()) {
+            let text = String::from_utf8_lossy(header.value.unwrap_or_default());
+            parse_duration(&text).map_err(|_| DelayError::NoDuration)?;
+        }
+        Ok(())
+    }
+
     /// Whether the header is one of those that delay a record, or that a delivery adds.
     pub fn is_own(header: &Header<'_>) -> bool {
-        let names = [AFTER_HEADER, AT_HEADER, ID_HEADER, DUE_HEADER, TIMESTAMP_HEADER];
+        let names = [AFTER_HEADER, AT_HEADER, ID_HEADER, REPLACE_HEADER, DUE_HEADER, TIMESTAMP_HEADER];
         names.iter().any(|name| header.key == name.as_bytes())
     }
 
@@ -95,6 +112,7 @@ impl<'a> Delay<'a> {
     /// It has no record number, so that one cancellation reaches all records of a request.
     pub fn of(self, headers: impl Iterator<Item = Header<'a>>) -> Result<Delay<'a>, DelayError> {
         let (mut after, mut at, mut id) = (None, None, self.id);
+        let mut replaces = self.replaces;
         let mut message_id = None;
         for header in headers {
             let text = || str::from_utf8(header.value?).ok();
@@ -109,11 +127,13 @@ impl<'a> Delay<'a> {
                 at = Some(Due::At(Timestamp(millis.ok_or(DelayError::NoTime)?)));
             } else if header.key == ID_HEADER.as_bytes() {
                 id = Some(text().ok_or(DelayError::BadId)?);
+            } else if header.key == REPLACE_HEADER.as_bytes() {
+                replaces = text().and_then(|text| text.parse().ok()).ok_or(DelayError::BadReplace)?;
             }
         }
         match after.and(at) {
             Some(_) => Err(DelayError::DelayAndTime),
-            None => Delay { due: after.or(at).or(self.due), id: id.or(message_id) }.checked(),
+            None => Delay { due: after.or(at).or(self.due), id: id.or(message_id), replaces }.checked(),
         }
     }
 
@@ -125,6 +145,15 @@ impl<'a> Delay<'a> {
             Some(Due::At(time)) if time < MIN_TIME => Err(DelayError::TooOld(time)),
             _ => Ok(self),
         }
+    }
+
+    /// Checks that a record with this key names what it replaces. Without a key, it could go to another partition
+    /// than the waiting record.
+    pub fn check_key(self, key: Option<&[u8]>) -> Result<(), DelayError> {
+        if self.replaces && (key.is_none() || self.id.is_none()) {
+            return Err(DelayError::NoKeyOrId);
+        }
+        Ok(())
     }
 
     /// When a record is due that is stored `now`.
@@ -154,7 +183,7 @@ pub fn id_prefix(write: u64) -> String {
 }
 
 /// The hash by which an id is found. Up to 100 neighbouring generated ids have the same, so they need little memory.
-pub(super) fn id_hash(id: &[u8]) -> u32 {
+pub fn id_hash(id: &[u8]) -> u32 {
     let is_generated = id.split_at_checked(PREFIX_LEN).is_some_and(|(prefix, index)| {
         prefix.ends_with(b"-")
             && index.iter().all(u8::is_ascii_digit)

@@ -16,8 +16,6 @@
 
 mod answers;
 mod event;
-#[cfg(test)]
-mod protocol_tests;
 mod sending;
 #[cfg(test)]
 mod tests;
@@ -25,8 +23,8 @@ mod tests;
 pub use event::{Answer, Event, Loss, Outgoing, Timeouts};
 
 use super::ids::{InstanceId, MemberEpoch, MemberId};
-use super::state::{Partitions, Subscription};
-use crate::metadata::command::Refusal;
+use super::{Partitions, Subscription};
+use crate::Refusal;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -323,6 +321,13 @@ impl Membership {
     pub fn poll(&mut self, now: Duration) -> Option<Event> {
         self.check_deadlines(now);
         self.events.pop_front().or_else(|| self.send(now))
+    }
+
+    /// From this time on, the coordinator may have removed the member: it was silent, or has kept revoked partitions.
+    pub fn earliest_removal(&self) -> Duration {
+        let revocation = self.revoking.as_ref().map(|revoking| revoking.report_deadline);
+        let session_end = self.last_answered + self.timeouts.session;
+        revocation.into_iter().chain(self.report_deadline).fold(session_end, Duration::min)
     }
 
     /// When to call [`poll`](Self::poll) again if nothing else happens.

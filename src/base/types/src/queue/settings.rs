@@ -1,11 +1,10 @@
 //! The settings of a queue. They have Kafka's names where Kafka has such a setting.
 
-use super::{JOB_TIMEOUTS, LOCK_DURATIONS, MAX_PAUSE, TIME_TO_CANCEL};
+use super::{FairBy, JOB_TIMEOUTS, LOCK_DURATIONS, MAX_PAUSE, Priority, TIME_TO_CANCEL};
 use crate::backoff::doubled;
 use crate::config::{Kind, Overrides, Unit, Value, echo, number_with_unit};
-use crate::metadata::command::Refusal;
 use crate::units::parse_duration;
-use crate::{ErrorCode, TopicName};
+use crate::{ErrorCode, Refusal, TopicName};
 use std::time::Duration;
 
 /// The name of the setting for the duration of a lock.
@@ -30,6 +29,15 @@ pub const JOB_TIMEOUT: &str = "share.job.timeout.ms";
 pub const PAUSED: &str = "share.paused";
 /// The name of the setting for the dead-letter topic.
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+/// The name of the setting for the filter.
+pub const FILTER: &str = "share.filter";
+/// The name of the setting for the priorities of topics.
+pub const PRIORITY: &str = "share.priority";
+/// The name of the setting that names the tenants of a fair queue.
+pub const FAIR_BY: &str = "share.fair.by";
+
+/// The longest value of a setting, in bytes.
+const MAX_VALUE_BYTES: usize = 4_096;
 
 /// The defaults that differ in a queue that a client with Kafka's protocol has created.
 const DEFAULTS_OF_KAFKA: [(&str, &str); 2] = [(START, "latest"), (ISOLATION, "read_uncommitted")];
@@ -80,6 +88,12 @@ pub struct Settings {
     /// Whether a dead record is kept until it has a copy, is retried or is discarded. Such records count like
     /// unsettled ones. Only a share group without a dead-letter topic is done with them, as in Kafka.
     pub keeps_uncopied: bool,
+    /// The text of the filter that selects the queue's records. Brokers check and apply it.
+    pub filter: Option<String>,
+    /// The order of the queue's topics.
+    pub priority: Priority,
+    /// The part of a record that names its tenant, if the queue shares its workers among tenants.
+    pub fair_by: Option<FairBy>,
 }
 
 /// One setting.
@@ -105,7 +119,7 @@ enum Form {
 }
 
 /// All settings, ordered by name.
-pub static KEYS: [Key; 15] = [
+pub static KEYS: [Key; 18] = [
     Key {
         name: "errors.deadletterqueue.copy.record.enable",
         default: "true",
@@ -140,6 +154,25 @@ pub static KEYS: [Key; 15] = [
         default: "5",
         doc: "How often a record is delivered. If the last delivery fails too, the record is dead.",
         form: Form::Number(1, 100, |to, count| to.max_deliveries = count as u16),
+    },
+    Key {
+        name: FAIR_BY,
+        default: "",
+        doc: "The key or header that names a record's tenant. The queue shares its workers evenly among the tenants.",
+        form: Form::Text("key, or a header as in header.tenant", |to, text| {
+            to.fair_by = if text.is_empty() { None } else { Some(FairBy::parse(text)?) };
+            Some(())
+        }),
+    },
+    Key {
+        name: FILTER,
+        default: "",
+        doc: "The queue skips the records that fail this filter. A change applies to the records after the last \
+              delivered one.",
+        form: Form::Text("a filter", |to, text| {
+            to.filter = (!text.is_empty()).then(|| text.to_owned());
+            Some(())
+        }),
     },
     Key {
         name: "share.heartbeat.interval.ms",
@@ -186,6 +219,19 @@ pub static KEYS: [Key; 15] = [
         form: Form::Flag(|to, flag| to.is_paused = flag),
     },
     Key {
+        name: PRIORITY,
+        default: "",
+        doc: "The queue's topics, the most urgent first. With weights, the topics share the deliveries in that ratio. \
+              Other topics come last, and together have the weight 1.",
+        form: Form::Text(
+            "up to 16 different topics as in urgent,bulk, or each with a weight from 1 to 1000 as in urgent:9,bulk:1",
+            |to, text| {
+                to.priority = Priority::parse(text)?;
+                Some(())
+            },
+        ),
+    },
+    Key {
         name: LOCK_DURATION,
         default: "30000",
         doc: "How long a delivered record is locked for its worker, unless the worker renews the lock.",
@@ -206,7 +252,8 @@ pub static KEYS: [Key; 15] = [
     Key {
         name: FIRST_PAUSE,
         default: "1000",
-        doc: "The pause after the first failed delivery of a record. Each further pause is twice as long.",
+        doc: "The pause after the first failed delivery of a record. Each further pause is twice as long. \
+              Jitter shortens a pause by up to a quarter.",
         form: Form::Time(Duration::ZERO, MAX_PAUSE, |to, time| to.first_pause = time),
     },
     Key {
@@ -263,8 +310,7 @@ impl Key {
     ///
     /// Errors: `INVALID_CONFIG`.
     pub fn normalize(&self, given: &str) -> Result<String, Refusal> {
-        let text = self.set(&mut Settings::default(), given)?;
-        Ok(if self.name == START { start_in_seconds(&text).unwrap_or(text) } else { text })
+        self.set(&mut Settings::default(), given)
     }
 
     fn set(&self, to: &mut Settings, given: &str) -> Result<String, Refusal> {
@@ -278,7 +324,7 @@ impl Key {
             Form::Flag(_) => (Kind::Bool, Unit::None),
             Form::Text(allowed, set) => {
                 let wrong = || invalid(format!("{} must be {allowed}, not \"{}\"", self.name, echo(given)));
-                let text = Some(given.trim()).filter(|text| text.len() <= TopicName::MAX_LEN);
+                let text = Some(given.trim()).filter(|text| text.len() <= MAX_VALUE_BYTES);
                 return text.filter(|text| set(to, text).is_some()).map(str::to_owned).ok_or_else(wrong);
             }
         };
@@ -309,12 +355,22 @@ impl Settings {
     }
 
     /// Checks that the job timeout is not too short.
-    pub(super) fn check_job_timeout(&self) -> Result<(), Refusal> {
+    pub fn check_job_timeout(&self) -> Result<(), Refusal> {
         if self.job_timeout.is_none_or(|timeout| JOB_TIMEOUTS.contains(&timeout)) {
             return Ok(());
         }
         let message = format!("{JOB_TIMEOUT} must be 0, or at least 1000 ms; add a unit, as in 30s");
         Err(Refusal::field(ErrorCode::InvalidConfig, JOB_TIMEOUT, message))
+    }
+
+    /// The name of a setting in use that selects or orders records, if there is one. Older servers ignore these.
+    pub fn selection_in_use(&self) -> Option<&'static str> {
+        let all = [
+            (FILTER, self.filter.is_some()),
+            (PRIORITY, !self.priority.topics().is_empty()),
+            (FAIR_BY, self.fair_by.is_some()),
+        ];
+        all.into_iter().find_map(|(name, is_used)| is_used.then_some(name))
     }
 
     /// How long a new lock lasts without a renewal, if its worker has asked for the duration `wanted`.
@@ -323,7 +379,7 @@ impl Settings {
         self.job_timeout.map_or(duration, |timeout| duration.min(timeout + TIME_TO_CANCEL))
     }
 
-    /// The pause after a record's delivery with this number has failed.
+    /// The pause after a record's delivery with this number has failed, without jitter.
     pub fn pause_after(&self, deliveries: u16) -> Duration {
         doubled(
             self.first_pause,
@@ -331,18 +387,6 @@ impl Settings {
             deliveries.saturating_sub(1).into(),
         )
     }
-}
-
-/// Rewrites a start position that coordinators before version 0.11 could not read. They know only one whole
-/// number with a short unit, and ISO 8601 without weeks. `None`: the text can be stored as it is.
-fn start_in_seconds(start: &str) -> Option<String> {
-    let text = start.strip_prefix("by_duration:")?;
-    let unit = text.trim_start_matches(|c: char| c.is_ascii_digit());
-    let is_iso = text.starts_with(['P', 'p']) && text.chars().all(|c| "0123456789.PDTHMSpdthms".contains(c));
-    if is_iso || ["", "ms", "s", "m", "h", "d"].contains(&unit) {
-        return None;
-    }
-    Some(format!("by_duration:PT{}S", parse_duration(text).ok()?.as_secs_f64()))
 }
 
 #[cfg(test)]
@@ -372,16 +416,14 @@ mod tests {
     }
 
     #[test]
-    fn a_start_is_stored_in_a_form_that_older_coordinators_read() {
-        for (given, stored) in [
-            ("2m", "2m"),
-            ("P1DT1H1M1.5S", "P1DT1H1M1.5S"),
-            ("1h30m", "PT5400S"),
-            ("1.5s", "PT1.5S"),
-            ("P1W", "PT604800S"),
-        ] {
-            let normalized = Key::find(START).unwrap().normalize(&format!("by_duration:{given}"));
-            assert_eq!(normalized.unwrap(), format!("by_duration:{stored}"));
+    fn a_start_can_be_any_duration() {
+        for (given, millis) in
+            [("2m", 120_000), ("1h30m", 5_400_000), ("PT1.5S", 1_500), ("P1W", 604_800_000)]
+        {
+            let given = format!("by_duration:{given}");
+            let mut settings = Settings::default();
+            assert_eq!(Key::find(START).unwrap().set(&mut settings, &given).unwrap(), given);
+            assert_eq!(settings.start, Start::Within(Duration::from_millis(millis)));
         }
     }
 }

@@ -3,10 +3,10 @@
 //! older. All earlier records of the shard are before this record.
 //!
 //! The key only consists of the kind, so that compaction keeps the newest marker.
-//! [`GroupRecord::decode`](super::GroupRecord::decode) returns [`RecordError::UnknownKind`] with
+//! The decoder of other records returns [`RecordError::UnknownKind`] with
 //! [`LEASE_MARKER`] for it, which every reader skips.
 
-use super::records::{RecordError, pack, unpack};
+use super::{RecordError, pack, unpack};
 use crate::{CoordinatorId, LeaseEpoch};
 use serde::{Deserialize, Serialize};
 
@@ -40,14 +40,12 @@ pub fn decode_lease_marker(key: &[u8], value: Option<&[u8]>) -> Result<Option<Le
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::GroupRecord;
 
     #[test]
-    fn markers_are_decoded_on_request_and_skipped_by_other_readers() {
+    fn only_markers_are_decoded() {
         let (key, value) = lease_marker(LeaseEpoch(3), CoordinatorId(7));
         let marker = LeaseMarker { epoch: LeaseEpoch(3), coordinator: CoordinatorId(7) };
         assert_eq!(decode_lease_marker(&key, Some(&value)), Ok(Some(marker)));
-        assert_eq!(GroupRecord::decode(&key, Some(&value)), Err(RecordError::UnknownKind(LEASE_MARKER)));
         assert_eq!(decode_lease_marker(&[0, 100, 0, 1, b'g'], Some(&value)), Ok(None));
         assert_eq!(decode_lease_marker(&key, None), Ok(None));
         assert!(decode_lease_marker(&key, Some(&value[..3])).is_err());

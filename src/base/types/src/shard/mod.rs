@@ -1,10 +1,15 @@
-//! The mapping from groups and transactional ids to shards.
+//! Shards: the partitions of the internal topics that coordinators lease. Maps ids to shards, and has the encoding
+//! that the records of all kinds of shards share.
+
+pub mod bytes;
+mod lease;
+mod value;
+
+pub use lease::{LEASE_MARKER, LeaseMarker, decode_lease_marker, lease_marker};
+pub use value::{MAX_VALUE_BYTES, RecordError, pack, unpack};
 
 use crate::PartitionId;
 use std::borrow::Borrow;
-
-/// The internal topic with the groups and their offsets. Its partitions are the shards.
-pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// The shard of a group or a transactional id, for `shards` shards in total: Java's hash of the id, as in
 /// Kafka, so that Kafka's tools find it.

@@ -45,7 +45,7 @@ pub struct EndMarker {
     pub outcome: Outcome,
     /// The epoch of the coordinator that ended the transaction. The partition refuses a marker with an older
     /// epoch than the last marker of the same producer had. It is the marker's number if that is higher (see
-    /// [`SharedEpoch`](super::SharedEpoch)).
+    /// `SharedEpoch`).
     pub coordinator_epoch: i32,
     /// Whether the transaction had `producer_epoch` too. The batch does not store this.
     pub keeps_epoch: bool,

@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn the_published_vectors_hold() {
-        let vectors = include_str!("../../../../clients/duration-vectors.csv");
+        let vectors = include_str!("../../../../../clients/duration-vectors.csv");
         for line in vectors.lines().filter(|line| !line.starts_with('#')) {
             let (text, nanos) = line.rsplit_once(',').unwrap();
             assert_eq!(parse_duration(text).ok().map(|time| time.as_nanos()), nanos.parse().ok(), "{text}");

@@ -12,13 +12,14 @@ use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
 use thalweg_cli_common::time::now;
 use thalweg_client::proto::{self, BackupRestoreState};
 use thalweg_client::{Admin, ClientError};
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a lasting failure must be reported before the command ends. The brokers retry meanwhile, so a cause
 /// that was just removed does not count.
 const FAILURE_TIME: Duration = Duration::from_secs(3);
+const FINISHED_BEFORE: &str = "this cluster has finished a restore before";
 const GOES_ON: &str =
     "the brokers go on with the restore. Repeat the command to wait for it, or end it with --cancel";
 
@@ -31,10 +32,15 @@ pub async fn run(global: &Global, args: RestoreArgs) -> Result<(), CliError> {
         return say(global, "the restore is cancelled, and its topics are deleted");
     }
     if args.once && has_finished_before(&admin, &args).await.map_err(call_error)? {
-        return say(global, "this cluster has finished a restore before");
+        return say(global, FINISHED_BEFORE);
     }
     await_brokers(&admin, args.await_brokers).await?;
-    let plan = admin.restore_backup(&request).await.map_err(call_error)?;
+    let plan = admin.restore_backup(&request).await;
+    // A restore that was in progress may have finished since the first check.
+    if plan.is_err() && args.once && has_finished_before(&admin, &args).await.map_err(call_error)? {
+        return say(global, FINISHED_BEFORE);
+    }
+    let plan = plan.map_err(call_error)?;
     if global.output == OutputFormat::Text {
         print_lines(plan_lines(&plan))?;
     }

@@ -3,9 +3,9 @@
 use super::{api_error, call_error, list_request, open, points};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
-use thalweg_backup::select::{Candidates, Selector};
-use thalweg_backup::verify::verify;
-use thalweg_backup::{PointId, Store, listing};
+use thalweg_backup_format::select::{Candidates, Selector};
+use thalweg_backup_format::verify::verify;
+use thalweg_backup_format::{PointId, Store, listing};
 use thalweg_cli_args::backups::VerifyArgs;
 use thalweg_cli_common::connect::connect;
 use thalweg_cli_common::error::CliError;

@@ -7,8 +7,8 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
 use thalweg_client::{Admin, ClientError, proto};
-use thalweg_core::ErrorCode;
-use thalweg_core::metadata::features::LEVEL_DESCRIPTIONS;
+use thalweg_types::ErrorCode;
+use thalweg_types::feature_level::LEVEL_DESCRIPTIONS;
 
 /// Shows the feature levels, or raises the cluster's level.
 pub async fn run(global: &Global, admin: &Admin, command: Option<FeaturesCommand>) -> Result<(), CliError> {
@@ -65,7 +65,8 @@ fn text(described: &proto::DescribeFeaturesResponse) -> Vec<String> {
     }
     let mut lines = vec![format!("FeatureLevel: {}\tNewest: {}", described.level, described.newest_level)];
     lines.extend(table(&rows));
-    for (level, what) in (1u32..).zip(LEVEL_DESCRIPTIONS) {
+    for (level, what) in LEVEL_DESCRIPTIONS {
+        let level = u32::from(level);
         if level > described.level && level <= described.newest_level {
             lines.push(format!("level {level} brings: {what}"));
         }
@@ -113,25 +114,25 @@ mod tests {
             id: 1,
             known: true,
             min_level: 1,
-            max_level: 1,
+            max_level: 19,
             fenced: false,
         };
-        let new = proto::FeatureSupport { id: 2, max_level: 2, ..old };
+        let new = proto::FeatureSupport { id: 2, max_level: 20, ..old };
         let described = proto::DescribeFeaturesResponse {
-            level: 1,
-            newest_level: 2,
+            level: 19,
+            newest_level: 20,
             processes: vec![old, new, silent],
             ..Default::default()
         };
         let lines = text(&described);
-        assert_eq!(lines[0], "FeatureLevel: 1\tNewest: 2");
+        assert_eq!(lines[0], "FeatureLevel: 19\tNewest: 20");
         for expected in
-            [["broker 1", "1", "alive"], ["broker 2", "1-2", "alive"], ["process 3", "unknown", "gone"]]
+            [["broker 1", "1-19", "alive"], ["broker 2", "1-20", "alive"], ["process 3", "unknown", "gone"]]
         {
             let has = |line: &&String| expected.iter().all(|word| line.contains(word));
             assert!(lines[1..].iter().any(|line| has(&line)), "{expected:?}: {lines:#?}");
         }
-        assert!(lines.last().unwrap().starts_with("level 2 brings: "), "{lines:#?}");
+        assert!(lines.last().unwrap().starts_with("level 20 brings: "), "{lines:#?}");
         assert_eq!(as_json(&described)["processes"][2]["max_level"], Value::Null);
         let done = proto::UpgradeFeaturesResponse { level: 2, previous_level: 1, metadata_version: 0 };
         assert_eq!(upgraded(&done, true), "the feature level can be raised from 1 to 2");

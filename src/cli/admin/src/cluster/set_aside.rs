@@ -9,8 +9,8 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{comma, print_json, print_line, print_lines, table};
 use thalweg_client::{Admin, ClientError, proto};
-use thalweg_core::ErrorCode;
-use thalweg_core::access::SET_ASIDE_ACCESS;
+use thalweg_metadata::access::SET_ASIDE_ACCESS;
+use thalweg_types::ErrorCode;
 
 /// Lists, restores or deletes set-aside data.
 pub async fn run(global: &Global, admin: &Admin, command: Option<SetAsideCommand>) -> Result<(), CliError> {

@@ -6,7 +6,7 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line};
 use thalweg_client::Admin;
-use thalweg_core::{Offset, PartitionId};
+use thalweg_types::{Offset, PartitionId};
 
 /// Runs the command.
 pub async fn run(

@@ -1,6 +1,6 @@
 //! `thalweg group describe`.
 
-use super::{request_error, state_name};
+use super::{filter_line, request_error, state_name};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use thalweg_cli_common::error::CliError;
@@ -8,8 +8,8 @@ use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
 use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, proto};
-use thalweg_core::access::Operation;
-use thalweg_core::group::MemberEpoch;
+use thalweg_types::access::Operation;
+use thalweg_types::group::MemberEpoch;
 
 /// Prints groups. Each group has its own call, so that an unknown group does not hide the others.
 pub async fn run(global: &Global, admin: &Admin, groups: &[String]) -> Result<(), CliError> {
@@ -65,6 +65,9 @@ fn text(group: &proto::GroupDescription) -> Vec<String> {
         group.group_epoch,
         group.total_lag().map_or("unknown".to_owned(), |lag| lag.to_string()),
     )];
+    if !group.filter.is_empty() {
+        lines.push(filter_line(&group.filter));
+    }
     if !group.protocol_type.is_empty() {
         lines.push(format!(
             "The members use Kafka's classic protocol, with the type {:?}.",
@@ -208,6 +211,7 @@ fn as_json(group: &proto::GroupDescription) -> Value {
         "state": state_name(group.state()),
         "coordinator": {"id": group.coordinator_id, "endpoint": group.coordinator_endpoint},
         "assignor": group.assignor,
+        "filter": (!group.filter.is_empty()).then_some(&group.filter),
         "protocol_type": group.protocol_type,
         "group_epoch": group.group_epoch,
         "assignment_epoch": group.assignment_epoch,

@@ -10,8 +10,8 @@ use thalweg_cli_common::permissions;
 use thalweg_cli_common::time::now;
 use thalweg_client::proto::reset_offsets_request::To;
 use thalweg_client::{Admin, proto};
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Resource};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Operation, Resource};
 
 /// Changes committed offsets, or shows the new offsets with a dry run.
 pub async fn reset(
@@ -131,8 +131,10 @@ pub async fn delete(
             hidden.push(topic);
         }
     }
-    let results = admin.delete_offsets(group, chosen(topics)).await;
-    let results = results.map_err(|error| request_error(error, Some(group)))?;
+    let results = match admin.delete_offsets(group, chosen(topics)).await {
+        Ok(results) => results,
+        Err(error) => return Err(super::deletion_error(admin, error, group).await),
+    };
     for topic in &hidden {
         eprintln!("note: you may not describe topic {topic}, so its deleted offsets are not listed");
     }

@@ -8,9 +8,10 @@ use thalweg_cli_common::hints::queue_error;
 use thalweg_cli_common::output::{print_json, print_lines, table};
 use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, proto};
-use thalweg_core::ErrorCode;
-use thalweg_core::access::Operation;
-use thalweg_core::group::OFFSETS_TOPIC;
+use thalweg_json::{priorities_json, tenants_json};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::Operation;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
 
 /// How many queues of a list are described at the same time.
 const QUEUES_AT_ONCE: usize = 16;
@@ -30,7 +31,7 @@ pub async fn list(global: &Global, admin: &Admin) -> Result<(), CliError> {
         };
         let topics = queue.topics();
         lacks_topics |= topics.is_empty();
-        let sum = proto::QueuePartition::sum(&queue.partitions);
+        let sum = queue.sum();
         rows.push(row(vec![queue.group_id.clone(), topics.join(","), queue.workers.len().to_string()], &sum));
         let object = json!({
             "queue": queue.group_id,
@@ -58,7 +59,7 @@ pub async fn list(global: &Global, admin: &Admin) -> Result<(), CliError> {
 }
 
 pub async fn describe(global: &Global, admin: &Admin, name: &str) -> Result<(), CliError> {
-    let queue = admin.describe_queue(name).await.map_err(|error| queue_error(error, name))?;
+    let queue = admin.describe_queue_with_tenants(name).await.map_err(|error| queue_error(error, name))?;
     if queue.partitions.is_empty() {
         permissions::note_hidden_topics(admin, Operation::Describe).await;
     }
@@ -66,6 +67,12 @@ pub async fn describe(global: &Global, admin: &Admin, name: &str) -> Result<(), 
         OutputFormat::Json => print_json(&description_json(&queue)),
         OutputFormat::Text => {
             let mut sections = vec![summary_lines(&queue), partition_lines(&queue.partitions)];
+            if !queue.priorities().is_empty() {
+                sections.push(priorities_table(&queue));
+            }
+            if !queue.tenants.is_empty() {
+                sections.push(tenants_table(&queue.tenants));
+            }
             if !queue.workers.is_empty() {
                 sections.push(workers_table(&queue.workers));
             }
@@ -102,14 +109,15 @@ fn description_json(queue: &proto::DescribeQueueResponse) -> Value {
         "settings": settings_json(&queue.settings),
         "workers": Vec::from_iter(queue.workers.iter().map(worker)),
         "partitions": Vec::from_iter(queue.partitions.iter().map(partition)),
+        "priorities": priorities_json(queue),
+        "tenants": tenants_json(queue),
     });
-    with_counts(described, &proto::QueuePartition::sum(&queue.partitions))
+    with_counts(described, &queue.sum())
 }
 
 fn summary_lines(queue: &proto::DescribeQueueResponse) -> Vec<String> {
     let name = &queue.group_id;
-    let sum = proto::QueuePartition::sum(&queue.partitions);
-    let shown = |count: Option<i64>| count.map_or("unknown".to_owned(), |count| count.to_string());
+    let sum = queue.sum();
     let mut lines = vec![
         format!(
             "queue {name}: workers {}, coordinator {}, backlog {}",
@@ -118,11 +126,12 @@ fn summary_lines(queue: &proto::DescribeQueueResponse) -> Vec<String> {
             shown(queue.backlog)
         ),
         format!(
-            "so far: accepted {}, retried {}, dead {}, expired {}",
+            "so far: accepted {}, retried {}, dead {}, expired {}, skipped {}",
             shown(sum.accepted_total),
             shown(sum.retried_total),
             sum.dead_total,
-            shown(sum.expired_total)
+            shown(sum.expired_total),
+            shown(sum.skipped_total)
         ),
     ];
     if queue.is_paused {
@@ -131,7 +140,11 @@ fn summary_lines(queue: &proto::DescribeQueueResponse) -> Vec<String> {
     lines
 }
 
-/// The table of the partitions, followed by their problems.
+fn shown(count: Option<i64>) -> String {
+    count.map_or("unknown".to_owned(), |count| count.to_string())
+}
+
+/// The table of the partitions, followed by their problems and limits.
 fn partition_lines(partitions: &[proto::QueuePartition]) -> Vec<String> {
     let mut rows = vec![header(&["TOPIC", "PARTITION", "START"])];
     for one in partitions {
@@ -142,11 +155,47 @@ fn partition_lines(partitions: &[proto::QueuePartition]) -> Vec<String> {
     for one in partitions.iter().filter(|one| !one.problem.is_empty()) {
         lines.push(format!("{}-{}: {}", one.topic, one.partition, one.problem));
     }
+    for one in partitions.iter().filter(|one| one.is_lookahead_full) {
+        lines.push(format!(
+            "{}-{}: the look-ahead is full; the filter and fairness do not see the records from offset {} on yet",
+            one.topic, one.partition, one.scanned_offset
+        ));
+    }
     let uncopied = proto::QueuePartition::sum(partitions).uncopied;
     if uncopied > 0 {
         lines.push(format!("dead records that wait for their copy to the dead-letter topic: {uncopied}"));
     }
     lines
+}
+
+fn priorities_table(queue: &proto::DescribeQueueResponse) -> Vec<String> {
+    let mut rows = vec![["PRIORITY", "TOPICS", "BACKLOG"].map(str::to_owned).to_vec()];
+    for one in queue.priorities() {
+        rows.push(vec![one.priority.to_string(), one.topics.join(","), shown(one.backlog)]);
+    }
+    table(&rows)
+}
+
+fn tenants_table(tenants: &[proto::QueueTenant]) -> Vec<String> {
+    let mut rows = vec![["TENANT", "WAITING", "LOCKED", "RETRYING"].map(str::to_owned).to_vec()];
+    for one in tenants {
+        let counts = [one.waiting, one.locked, one.retrying].map(|count| count.to_string());
+        rows.push(Vec::from_iter([tenant_name(one)].into_iter().chain(counts)));
+    }
+    table(&rows)
+}
+
+/// Producers choose the names, so control characters and binary data are escaped.
+fn tenant_name(tenant: &proto::QueueTenant) -> String {
+    match tenant.name.as_deref() {
+        Some([]) => "(empty)".to_owned(),
+        Some(name) => match std::str::from_utf8(name) {
+            Ok(text) => text.escape_debug().to_string(),
+            Err(_) => name.escape_ascii().to_string(),
+        },
+        None if tenant.is_unnamed => "(none)".to_owned(),
+        None => format!("(see offset {} of {}-{})", tenant.offset, tenant.topic, tenant.partition),
+    }
 }
 
 fn workers_table(workers: &[proto::QueueWorker]) -> Vec<String> {
@@ -180,8 +229,11 @@ fn header(first: &[&str]) -> Vec<String> {
 }
 
 fn row(mut cells: Vec<String>, counts: &proto::QueuePartition) -> Vec<String> {
-    let or_more = if counts.known_waiting().is_some() { "" } else { "+" };
-    cells.push(format!("{}{or_more}", counts.waiting));
+    cells.push(match counts.known_waiting() {
+        Some(waiting) => waiting.to_string(),
+        None if counts.waiting == 0 => "unknown".to_owned(),
+        None => format!("{}+", counts.waiting),
+    });
     cells.extend([counts.locked, counts.retrying, counts.dead].map(|count| count.to_string()));
     cells.push(counts.oldest_age_ms.map_or("-".to_owned(), |ms| match ms / 1_000 {
         seconds @ ..120 => format!("{seconds}s"),
@@ -194,6 +246,42 @@ fn row(mut cells: Vec<String>, counts: &proto::QueuePartition) -> Vec<String> {
 
 fn with_counts(mut object: Value, counts: &proto::QueuePartition) -> Value {
     counts.figures().into_iter().for_each(|(name, figure)| object[name] = json!(figure));
+    object["lookahead_full"] = json!(counts.is_lookahead_full);
     object["problem"] = json!(Some(&counts.problem).filter(|text| !text.is_empty()));
     object
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tenant_is_named_without_control_characters() {
+        let name = |name: Option<&'static [u8]>, is_unnamed| {
+            let name = name.map(Into::into);
+            let topic = "t".to_owned();
+            tenant_name(&proto::QueueTenant { name, is_unnamed, topic, offset: 7, ..Default::default() })
+        };
+        assert_eq!(name(Some("Zürich\n".as_bytes()), false), "Zürich\\n");
+        assert_eq!(name(Some(b"\xff\x1b"), false), "\\xff\\x1b");
+        assert_eq!(name(Some(b""), false), "(empty)");
+        assert_eq!(name(None, true), "(none)");
+        assert_eq!(name(None, false), "(see offset 7 of t-0)");
+    }
+
+    #[test]
+    fn a_full_lookahead_is_reported() {
+        let full = proto::QueuePartition {
+            topic: "t".to_owned(),
+            scanned_offset: 500,
+            is_lookahead_full: true,
+            ..Default::default()
+        };
+        let partitions = vec![full, proto::QueuePartition::default()];
+        let lines = partition_lines(&partitions);
+        assert!(lines[3].starts_with("t-0: the look-ahead is full") && lines[3].contains("500"), "{lines:?}");
+        assert_eq!(lines.len(), 4);
+        let json = description_json(&proto::DescribeQueueResponse { partitions, ..Default::default() });
+        assert_eq!([&json["lookahead_full"], &json["partitions"][1]["lookahead_full"]], [true, false]);
+    }
 }

@@ -28,7 +28,7 @@ pub(super) fn format_of(SchemaFile { file, format, .. }: &SchemaFile) -> Result<
 pub(super) fn read_schema(file: &Path) -> Result<String, CliError> {
     let text = read(file, SCHEMA_MIB)?;
     // `jq .schema` prints a schema as a string. Avro's own strings, such as "long", have none of these characters.
-    let unquoted = serde_json::from_str::<String>(text.trim_start_matches('\u{feff}')).ok();
+    let unquoted = serde_json::from_str::<String>(&text).ok();
     match unquoted.filter(|inner| inner.contains(['{', '[', '"'])) {
         Some(inner) => Ok(inner),
         None => Ok(text.replace("\r\n", "\n").replace('\r', "\n")),
@@ -47,15 +47,5 @@ pub(super) fn read(file: &Path, max_mib: u64) -> Result<String, CliError> {
     if read.map_err(|error| unreadable(&error))? as u64 > most {
         return Err(unreadable(&format_args!("it can have at most {max_mib} MiB")));
     }
-    decode(bytes).ok_or_else(|| unreadable(&"it is neither UTF-8, nor UTF-16 with a byte-order mark"))
-}
-
-fn decode(bytes: Vec<u8>) -> Option<String> {
-    let unit: fn([u8; 2]) -> u16 = match bytes[..] {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return String::from_utf8(bytes).ok().filter(|text| !text.contains('\0')),
-    };
-    let (units, []) = bytes.as_chunks() else { return None };
-    String::from_utf16(&Vec::from_iter(units.iter().copied().map(unit))).ok()
+    Ok(thalweg_tls::decode_text(&bytes).map_err(|error| unreadable(&error))?.into_owned())
 }

@@ -60,7 +60,7 @@ impl Search<'_> {
             )));
         }
         self.open.push(path.clone());
-        let names = thalweg_schema::imports(self.format, &text);
+        let names = thalweg_schema_rules::imports(self.format, &text);
         // The command's own references keep their order, which counts for the id.
         let mut references = Vec::from_iter(
             self.args
@@ -161,7 +161,7 @@ fn avro_files<'a>(folders: impl Iterator<Item = &'a Path>) -> HashMap<String, Pa
         let mut found = Vec::new();
         for path in files_in(folder, "avsc") {
             let stem = path.file_stem().unwrap_or_default().to_string_lossy().to_lowercase();
-            let defined = thalweg_schema::defined_types(&file::read_schema(&path).unwrap_or_default());
+            let defined = thalweg_schema_rules::defined_types(&file::read_schema(&path).unwrap_or_default());
             found.extend(
                 defined.into_iter().map(|name| (!name.to_lowercase().ends_with(&stem), name, path.clone())),
             );

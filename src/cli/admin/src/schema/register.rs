@@ -8,8 +8,8 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::hints::schema_error;
 use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, ClientError, proto};
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Resource};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Operation, Resource};
 
 pub(super) async fn run(admin: &Admin, file: SchemaFile, normalize: bool) -> Output {
     let (schema, imports) = read_schemas(&file)?;

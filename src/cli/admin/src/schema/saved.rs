@@ -42,7 +42,7 @@ struct Reference {
 /// The schema in a command's file, if that is a saved response or request. The flags `--format` and `--reference`
 /// override what the file says.
 pub(super) fn schema_in(text: &str, args: &SchemaFile) -> Result<Option<proto::Schema>, CliError> {
-    let Ok(fields) = serde_json::from_str::<Map<String, Value>>(text.trim_start_matches('\u{feff}')) else {
+    let Ok(fields) = serde_json::from_str::<Map<String, Value>>(text) else {
         return Ok(None);
     };
     if fields.keys().any(|name| name == "type" || name == "properties" || name.starts_with('$')) {

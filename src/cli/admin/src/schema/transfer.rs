@@ -10,7 +10,6 @@ mod rest;
 mod selection;
 #[cfg(test)]
 mod tests;
-mod unchecked;
 
 pub(super) use export::{export, print};
 pub(super) use import::import;

@@ -6,7 +6,7 @@ use thalweg_cli_common::hints::schema_error;
 use thalweg_cli_common::output::table;
 use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, proto};
-use thalweg_core::access::{Operation, Resource};
+use thalweg_types::access::{Operation, Resource};
 
 pub(super) async fn run(admin: &Admin) -> Output {
     let proto::DescribeRegistryResponse { bytes, max_bytes, highest_id, subjects, .. } =

@@ -8,7 +8,11 @@ use thalweg_cli_common::leader::change;
 use thalweg_cli_common::output::{comma, print_json, print_line, print_lines, table};
 use thalweg_cli_common::time::utc_text;
 use thalweg_client::{Admin, ClientError, proto};
-use thalweg_core::{ErrorCode, Timestamp};
+use thalweg_metadata::deleted::drain_obstacle;
+use thalweg_types::{ErrorCode, Timestamp};
+
+/// The most topics that an obstacle of a drain names.
+const MAX_NAMED_TOPICS: usize = 10;
 
 /// Lists the deleted topics whose names contain `search`.
 pub async fn list(global: &Global, admin: &Admin, search: &str) -> Result<(), CliError> {
@@ -47,6 +51,17 @@ fn topic_json(topic: &proto::DeletedTopic) -> Value {
         "deleted_at_ms": topic.deleted_at_ms,
         "purge_at_ms": topic.purge_at_ms,
     })
+}
+
+/// The deleted topics that would be lost with a draining broker, in one sentence with the remedy.
+pub async fn deleted_topics_obstacle(admin: &Admin, broker: &proto::Broker) -> Option<String> {
+    let obstacle = drain_obstacle(broker.drain_deleted as usize)?;
+    // The caller may lack the permission to list the topics. The obstacle holds without their names.
+    let topics = admin.list_deleted_topics().await.unwrap_or_default();
+    let needed = topics.iter().filter(|topic| topic.needed_broker_ids.contains(&broker.id));
+    let names = Vec::from_iter(needed.map(|topic| topic.name.as_str()).take(MAX_NAMED_TOPICS));
+    let named = if names.is_empty() { String::new() } else { format!(" ({})", names.join(", ")) };
+    Some(format!("{obstacle}: thalweg topic undelete|purge NAME{named}"))
 }
 
 /// Undeletes a topic.
@@ -97,9 +112,6 @@ fn explain(error: ClientError, name: &str) -> CliError {
         (Some(ErrorCode::TopicAlreadyExists), _) => "to keep the new topic's records: thalweg topic copy",
         (_, Some("topic_id")) => "set --id to one of the ids of: thalweg topic list --deleted",
         (_, Some("accept_loss")) => "add --accept-loss to get what brokers and the object store still have",
-        _ if matches!(&error, ClientError::Transport(status) if status.code() == tonic::Code::Unimplemented) => {
-            "a broker is older than this program, and keeps no deleted topics"
-        }
         _ => return refused(error, Some(name)),
     };
     CliError::failed(error).with_hint(hint)

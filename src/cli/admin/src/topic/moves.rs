@@ -1,6 +1,6 @@
 //! `thalweg topic reassign` and `elect-leaders`: change the replicas and leaders of partitions.
 
-use crate::cluster;
+use crate::cluster::{self, balancer};
 use serde_json::{Value, json};
 use std::time::Duration;
 use thalweg_cli_common::connect::refused;
@@ -10,10 +10,9 @@ use thalweg_cli_common::leader::change;
 use thalweg_cli_common::output::{comma, print_json, print_line, print_lines};
 use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, ClientError, proto};
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::metadata::features::SHARD_LOSS_LEVEL;
-use thalweg_core::metadata::shards::is_reserved;
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::internal_topics::is_reserved;
 
 /// How often moves are checked while waiting.
 const POLL: Duration = Duration::from_millis(500);
@@ -32,6 +31,13 @@ pub struct Reassign {
     pub cancel: bool,
     /// Wait until the move is complete.
     pub wait: bool,
+}
+
+/// A reassignment in progress.
+struct Moving {
+    reassignment: proto::Reassignment,
+    /// The reason for the move, if the leading controller has given one.
+    reason: Option<String>,
 }
 
 /// Moves partitions to other brokers, or shows the moves in progress.
@@ -59,7 +65,7 @@ pub async fn reassign(global: &Global, admin: &Admin, asked: Reassign) -> Result
         // Cancel only the partitions that move.
         (true, true) => {
             let moving = moving(admin, std::slice::from_ref(&topic)).await?;
-            moving.iter().map(|reassignment| reassignment.partition).collect()
+            moving.iter().map(|one| one.reassignment.partition).collect()
         }
     };
     let count = chosen.len();
@@ -110,24 +116,34 @@ async fn all_partitions(admin: &Admin, topic: &str) -> Result<Vec<i32>, CliError
     Ok(described.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.partition).collect())
 }
 
-async fn moving(admin: &Admin, topics: &[String]) -> Result<Vec<proto::Reassignment>, CliError> {
+async fn moving(admin: &Admin, topics: &[String]) -> Result<Vec<Moving>, CliError> {
     let topic = topics.first().map(String::as_str);
-    let mut moving = admin.list_reassignments(topics).await.map_err(|error| refused(error, topic))?;
-    // The metadata does not know of damage. Without an answer, the moves are shown without it.
-    if !moving.is_empty()
-        && let Ok(described) = admin.describe_cluster().await
-    {
-        for damage in cluster::damaged_replicas(&described) {
-            let is_blocked = |one: &&mut proto::Reassignment| {
-                one.obstacle.is_empty() && damage.subject == format!("{}-{}", one.topic, one.partition)
-            };
-            moving.iter_mut().filter(is_blocked).for_each(|one| one.obstacle = cluster::problem(damage));
-        }
+    let listed = admin.list_reassignments(topics).await.map_err(|error| refused(error, topic))?;
+    if listed.is_empty() {
+        return Ok(Vec::new());
     }
-    Ok(moving)
+    // The metadata knows neither damage nor reasons. Without an answer, the moves are shown without them.
+    let (described, balancer) =
+        tokio::join!(admin.describe_cluster(), balancer::describe_if_available(admin));
+    let described = described.unwrap_or_default();
+    let explain = |mut reassignment: proto::Reassignment| {
+        let name = format!("{}-{}", reassignment.topic, reassignment.partition);
+        let damage = cluster::damaged_replicas(&described).find(|damage| damage.subject == name);
+        let known = balancer
+            .moves
+            .iter()
+            .find(|one| one.topic == reassignment.topic && one.partition == reassignment.partition);
+        if reassignment.obstacle.is_empty() {
+            let obstacle = damage.map(cluster::problem).or_else(|| known.map(|one| one.obstacle.clone()));
+            reassignment.obstacle = obstacle.unwrap_or_default();
+        }
+        Moving { reassignment, reason: known.map(|one| one.message.clone()) }
+    };
+    Ok(listed.into_iter().map(explain).collect())
 }
 
-async fn wait_for(global: &Global, admin: &Admin, topics: &[String]) -> Result<(), CliError> {
+/// Waits until no partition of these topics moves. Without topics, waits for all moves.
+pub(super) async fn wait_for(global: &Global, admin: &Admin, topics: &[String]) -> Result<(), CliError> {
     let mut told = Vec::new();
     loop {
         let moving = moving(admin, topics).await?;
@@ -142,7 +158,7 @@ async fn wait_for(global: &Global, admin: &Admin, topics: &[String]) -> Result<(
             print_lines(&lines)?;
             told = lines;
         }
-        if moving.iter().all(|one| !one.obstacle.is_empty()) {
+        if moving.iter().all(|one| !one.reassignment.obstacle.is_empty()) {
             if global.output == OutputFormat::Json {
                 show(global, &moving)?;
             }
@@ -154,7 +170,7 @@ async fn wait_for(global: &Global, admin: &Admin, topics: &[String]) -> Result<(
     }
 }
 
-fn show(global: &Global, moving: &[proto::Reassignment]) -> Result<(), CliError> {
+fn show(global: &Global, moving: &[Moving]) -> Result<(), CliError> {
     match global.output {
         OutputFormat::Text => moving.iter().try_for_each(|one| print_line(&text(one))),
         OutputFormat::Json => print_json(&Value::Array(moving.iter().map(as_json).collect())),
@@ -162,19 +178,20 @@ fn show(global: &Global, moving: &[proto::Reassignment]) -> Result<(), CliError>
 }
 
 /// Formats the obstacles of partitions that cannot move.
-fn obstacles(moving: &[proto::Reassignment]) -> impl Iterator<Item = String> {
-    let stuck = moving.iter().filter(|one| !one.obstacle.is_empty());
+fn obstacles(moving: &[Moving]) -> impl Iterator<Item = String> {
+    let stuck = moving.iter().map(|one| &one.reassignment).filter(|one| !one.obstacle.is_empty());
     stuck.map(|one| format!("{}-{} cannot move yet: {}", one.topic, one.partition, one.obstacle))
 }
 
-fn text(moving: &proto::Reassignment) -> String {
+fn text(Moving { reassignment: moving, reason }: &Moving) -> String {
+    let reason = reason.as_ref().map_or(String::new(), |reason| format!("\tReason: {reason}"));
     let lag = moving.lag.map_or(String::new(), |lag| format!("\tLag: {lag} records"));
     let bytes =
         moving.log_bytes.map_or(String::new(), |bytes| format!("\tLog: {:.1} MB", bytes as f64 / 1e6));
     let obstacle =
         if moving.obstacle.is_empty() { String::new() } else { format!("\tWaiting: {}", moving.obstacle) };
     format!(
-        "Topic: {}\tPartition: {}\tReplicas: {}\tAdding: {}\tRemoving: {}{bytes}{lag}{obstacle}",
+        "Topic: {}\tPartition: {}\tReplicas: {}\tAdding: {}\tRemoving: {}{bytes}{lag}{reason}{obstacle}",
         moving.topic,
         moving.partition,
         comma(&moving.replicas),
@@ -183,7 +200,7 @@ fn text(moving: &proto::Reassignment) -> String {
     )
 }
 
-fn as_json(moving: &proto::Reassignment) -> Value {
+fn as_json(Moving { reassignment: moving, reason }: &Moving) -> Value {
     json!({
         "topic": moving.topic,
         "partition": moving.partition,
@@ -192,6 +209,7 @@ fn as_json(moving: &proto::Reassignment) -> Value {
         "removing": moving.removing_replicas,
         "log_bytes": moving.log_bytes,
         "lag": moving.lag,
+        "reason": reason,
         "obstacle": Some(&moving.obstacle).filter(|obstacle| !obstacle.is_empty()),
     })
 }
@@ -220,7 +238,7 @@ pub async fn elect(
     };
     let elected = change(admin, admin.elect_leaders(wanted, unclean), refuse).await?;
     if unclean && let Some(first) = elected.first() {
-        warn_of_groups(admin, &first.topic).await;
+        warn_of_groups(&first.topic);
     }
     match global.output {
         OutputFormat::Text => {
@@ -241,20 +259,12 @@ pub async fn elect(
     }
 }
 
-/// Says what an unclean election in a topic means for consumer groups and schemas.
-async fn warn_of_groups(admin: &Admin, topic: &str) {
+/// Says what an unclean election in a topic means for consumer groups.
+fn warn_of_groups(topic: &str) {
     if !is_reserved(topic) {
         eprintln!(
             "warning: if {topic} has lost records, new ones get their offsets. Reset the groups that have written \
              the lost records, and those whose offsets are beyond the new end"
-        );
-        return;
-    }
-    let features = admin.describe_features().await;
-    if features.is_ok_and(|features| features.level < u32::from(SHARD_LOSS_LEVEL)) {
-        eprintln!(
-            "warning: below feature level {SHARD_LOSS_LEVEL}, lost offsets and schemas do not return from an \
-             object store by themselves; keep the clients stopped, and see docs/guides/restore.md"
         );
     }
 }

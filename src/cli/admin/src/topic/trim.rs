@@ -9,8 +9,8 @@ use thalweg_cli_common::output::{print_json, print_line};
 use thalweg_cli_common::permissions;
 use thalweg_cli_common::time::now;
 use thalweg_client::{Admin, Start};
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::{ErrorCode, Offset, PartitionId};
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::{ErrorCode, Offset, PartitionId};
 
 /// The most partitions in one call for their producers.
 const MAX_DESCRIBED: usize = 1_000;

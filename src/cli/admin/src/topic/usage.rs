@@ -26,8 +26,6 @@ struct Figures {
     log_bytes: u64,
     /// The size on the disks and in the object store.
     total_bytes: u64,
-    /// Whether an older broker has records in the object store. It does not report the total size.
-    lacks_total: bool,
     offsets: u64,
     /// Whether the topic uses the object store, or has records there.
     uses_store: bool,
@@ -43,11 +41,6 @@ impl Figures {
     fn known(&self, sum: u64) -> Option<u64> {
         (!self.lacks_partitions).then_some(sum)
     }
-
-    /// The size on the disks and in the object store, if it is known.
-    fn total(&self) -> Option<u64> {
-        if self.lacks_total { None } else { self.known(self.total_bytes) }
-    }
 }
 
 /// Shows these topics. Without names, shows all.
@@ -62,8 +55,7 @@ pub async fn run(global: &Global, admin: &Admin, names: &[String]) -> Result<(),
         let sum = figures.entry(key.0.clone()).or_default();
         sum.led_partitions += now.led_partitions;
         sum.log_bytes += now.log_bytes;
-        sum.total_bytes += now.total_bytes.unwrap_or(now.log_bytes);
-        sum.lacks_total |= now.total_bytes.is_none() && now.remote_bytes > 0;
+        sum.total_bytes += now.total_bytes();
         sum.offsets += now.offsets;
         sum.remote_bytes += now.remote_bytes;
         sum.upload_lag_bytes += now.upload_lag_bytes;
@@ -130,7 +122,7 @@ fn to_json((name, figures): (&String, &Figures)) -> Value {
     json!({
         "name": name,
         "log_bytes": figures.known(figures.log_bytes),
-        "total_bytes": figures.total(),
+        "total_bytes": figures.known(figures.total_bytes),
         "offsets": figures.known(figures.offsets),
         "remote_bytes": figures.known(figures.remote_bytes),
         "upload_lag_bytes": figures.known(figures.upload_lag_bytes),
@@ -146,7 +138,7 @@ fn to_row((name, figures): (&String, &Figures)) -> Vec<String> {
     let [records_in, bytes_in, records_out, bytes_out] = figures.per_second;
     vec![
         name.clone(),
-        figures.total().map_or("unknown".to_owned(), megabytes),
+        figures.known(figures.total_bytes).map_or("unknown".to_owned(), megabytes),
         figures.known(figures.offsets).map_or("unknown".to_owned(), |offsets| offsets.to_string()),
         format!("{records_in:.0}"),
         format!("{:.2}", bytes_in / 1e6),

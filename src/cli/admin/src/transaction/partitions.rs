@@ -12,15 +12,12 @@ use thalweg_cli_common::output::{print_json, print_lines, table};
 use thalweg_cli_common::permissions::{self, ALL_TRANSACTIONAL_IDS};
 use thalweg_cli_common::time::now;
 use thalweg_client::{Admin, ApiError, Client, proto};
-use thalweg_core::access::Operation;
-use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
-use thalweg_core::{PartitionId, Timestamp};
+use thalweg_types::access::Operation;
+use thalweg_types::internal_topics::TRANSACTIONS_TOPIC;
+use thalweg_types::{PartitionId, Timestamp};
 
 /// Maximum number of partitions in one call.
 const MAX_PARTITIONS: usize = 1_000;
-
-/// Maximum number of transactions in the answer of one coordinator.
-const MAX_LISTED: usize = 10_000;
 
 /// A transaction that is open in one partition.
 struct Open {
@@ -111,10 +108,7 @@ impl Open {
     /// The transactional id; `None` only if the transaction is known to hang.
     fn into_owner(self) -> Result<Option<String>, CliError> {
         if self.owner.is_none() && !self.hangs {
-            let message = format!(
-                "it is not known whether the transaction hangs: {MAX_LISTED} or more transactions are open"
-            );
-            return Err(CliError::failed(message).with_hint("try again when fewer are open"));
+            return Err(CliError::failed("it is not known whether the transaction hangs; try again"));
         }
         Ok(self.owner.map(|owner| owner.transactional_id))
     }
@@ -158,8 +152,7 @@ async fn find(
         missing_shards.iter().map(|shard| format!("no coordinator serves {TRANSACTIONS_TOPIC}-{shard}")),
     );
     let sees_all = permissions::may(admin, Operation::Describe, ALL_TRANSACTIONAL_IDS).await?;
-    // A broker of an older version cuts the list without saying so.
-    let is_complete = sees_all && listed.len() < MAX_LISTED && missing_shards.is_empty();
+    let is_complete = sees_all && missing_shards.is_empty();
     open.iter_mut().for_each(|one| one.hangs = is_complete && one.owner.is_none());
     Ok(open)
 }

@@ -7,7 +7,7 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_lines};
 use thalweg_client::{Admin, proto};
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 
 /// Runs the command.
 pub async fn run(global: &Global, admin: &Admin, args: ResolveArgs) -> Result<(), CliError> {

@@ -3,18 +3,16 @@
 use super::report::{CpuMeter, Report, Samples};
 use super::{BenchTopic, Until, produce};
 use std::time::{Duration, Instant};
-use thalweg_cli_args::bench::{Common, FetchBench, ProduceBench};
-use thalweg_cli_args::records::IsolationArg;
+use thalweg_cli_args::bench::{FetchBench, ProduceBench};
 use thalweg_cli_common::error::CliError;
-use thalweg_client::{Acks, Client, PartitionReader, ReaderConfig, Start};
-use thalweg_core::PartitionId;
-use thalweg_core::batch::BatchIter;
-use thalweg_core::compression::Compression;
+use thalweg_client::{Client, PartitionReader, ReaderConfig, Start};
+use thalweg_types::PartitionId;
+use thalweg_types::batch::BatchIter;
 
 /// Number of bytes to write to an empty topic, if `--records` is not set.
 const FILL_BYTES: u64 = 2 << 30;
 /// Maximum time without data.
-pub(super) const STALL: Duration = Duration::from_secs(30);
+pub const STALL: Duration = Duration::from_secs(30);
 /// Time between two checks whether the written records can be read.
 const CHECK_AGAIN: Duration = Duration::from_millis(10);
 
@@ -28,11 +26,7 @@ pub async fn run(client: &Client, args: &FetchBench) -> Result<Report, CliError>
 
 /// Runs the benchmark on a topic. An empty topic is filled first.
 pub async fn measure(client: &Client, args: &FetchBench, topic: &BenchTopic) -> Result<Report, CliError> {
-    let mut available = records_in(client, topic).await?;
-    if available == 0 {
-        fill(client, args, topic).await?;
-        available = records_in(client, topic).await?;
-    }
+    let available = fill_if_empty(client, args, topic).await?;
     read(client, args, topic, available).await
 }
 
@@ -95,15 +89,7 @@ pub async fn read(
         round += count;
     }
     let usage = meter.stop().await?;
-    Ok(Report {
-        case: "fetch",
-        records,
-        bytes,
-        usage,
-        latency: samples.percentiles(),
-        end_to_end: None,
-        more: Vec::new(),
-    })
+    Ok(Report { case: "fetch", records, bytes, usage, latency: samples.percentiles(), end_to_end: None })
 }
 
 async fn rewind(reader: &mut PartitionReader, topic: &BenchTopic) -> Result<(), CliError> {
@@ -131,21 +117,12 @@ async fn sum_of_offsets(client: &Client, topic: &BenchTopic, at: Start) -> Resul
 }
 
 /// Returns the number of records in a topic. An empty topic is filled first.
-pub async fn filled(client: &Client, common: &Common, topic: &BenchTopic) -> Result<u64, CliError> {
+pub async fn fill_if_empty(client: &Client, args: &FetchBench, topic: &BenchTopic) -> Result<u64, CliError> {
     let available = records_in(client, topic).await?;
     if available > 0 {
         return Ok(available);
     }
-    let args = FetchBench {
-        common: common.clone(),
-        acks: Acks::Leader,
-        rate: None,
-        compression: Compression::None,
-        decode: false,
-        skip_crc: false,
-        isolation: IsolationArg::ReadUncommitted,
-    };
-    fill(client, &args, topic).await?;
+    fill(client, args, topic).await?;
     records_in(client, topic).await
 }
 

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use thalweg_cli_args::bench::LatencyBench;
 use thalweg_cli_common::error::CliError;
 use thalweg_client::{Acks, Client, RawProduceStream, ReaderConfig, Start};
-use thalweg_core::batch::{BatchBuilder, ProducerStamp};
-use thalweg_core::{Offset, PartitionId};
+use thalweg_types::batch::{BatchBuilder, ProducerStamp};
+use thalweg_types::{Offset, PartitionId};
 use tokio::sync::mpsc;
 
 /// Default number of requests per second with one request in flight.
@@ -61,18 +61,7 @@ pub async fn measure(client: &Client, args: &LatencyBench, topic: &str) -> Resul
         usage,
         latency: run.samples.percentiles(),
         end_to_end,
-        more: Vec::new(),
     })
-}
-
-/// Like [`measure`], but only the times until the acknowledgements.
-pub async fn acknowledgements(
-    client: &Client,
-    args: &LatencyBench,
-    topic: &str,
-) -> Result<Samples, CliError> {
-    let (_, run) = Load::open(client, args, topic).await?.run().await?;
-    Ok(run.samples)
 }
 
 /// Opens a stream and sends a first batch. Retries, because the leader of a new topic may not be ready yet.
@@ -100,7 +89,7 @@ async fn open(
 }
 
 /// Sends requests on one stream, with a limited rate and number in flight.
-struct Load {
+pub struct Load {
     stream: RawProduceStream,
     batch: bytes::Bytes,
     until: Until,
@@ -110,15 +99,17 @@ struct Load {
 
 /// Result of one run.
 #[derive(Default)]
-struct Run {
+pub struct Run {
     acknowledged: u64,
-    samples: Samples,
+    /// The time until each acknowledgement.
+    pub samples: Samples,
     /// When the record at each offset was sent. Only filled with one request in flight.
     sent_at: Vec<(Offset, Instant)>,
 }
 
 impl Load {
-    async fn open(client: &Client, args: &LatencyBench, topic: &str) -> Result<Load, CliError> {
+    /// Opens the stream to partition 0 of a topic.
+    pub async fn open(client: &Client, args: &LatencyBench, topic: &str) -> Result<Load, CliError> {
         let until = args.common.until()?;
         let value = args.common.value()?;
         let rate = args.rate.or((args.in_flight == 1).then_some(DEFAULT_RATE));
@@ -132,8 +123,8 @@ impl Load {
         Ok(Load { stream, batch, until, rate, in_flight: args.in_flight })
     }
 
-    /// Runs in a task of its own, so that an answer wakes no other code of the command.
-    async fn run(mut self) -> Result<(Load, Run), CliError> {
+    /// Runs in a task of its own, so that a response wakes no other code of the command.
+    pub async fn run(mut self) -> Result<(Load, Run), CliError> {
         let task = tokio::spawn(async move { self.send_all().await.map(|run| (self, run)) });
         task.await.map_err(CliError::failed)?
     }

@@ -88,7 +88,6 @@ pub async fn measure(client: &Client, args: &ProduceBench, topic: &str) -> Resul
         usage,
         latency: samples.percentiles(),
         end_to_end: None,
-        more: Vec::new(),
     })
 }
 

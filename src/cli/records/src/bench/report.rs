@@ -7,7 +7,7 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_line};
 use thalweg_client::{Admin, ClientError};
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 
 /// Maximum number of samples. Later samples of a long run are dropped.
 const MAX_SAMPLES: usize = 4_000_000;
@@ -50,10 +50,15 @@ impl Samples {
 /// Percentiles in microseconds.
 #[derive(Debug, Clone, Copy)]
 pub struct Percentiles {
+    /// The median.
     pub p50: f64,
+    /// The 99th percentile.
     pub p99: f64,
+    /// The 99.9th percentile.
     pub p99_9: f64,
+    /// The longest sample.
     pub max: f64,
+    /// Number of samples.
     pub samples: usize,
 }
 
@@ -90,7 +95,7 @@ struct Servers {
     cpu: BTreeMap<i32, f64>,
     /// Total of all brokers.
     resident_bytes: u64,
-    /// Whether the caller may not see these figures of a broker.
+    /// Whether the caller may not see these statistics of a broker.
     is_hidden: bool,
 }
 
@@ -124,10 +129,13 @@ impl Servers {
 /// Resources that a benchmark has used.
 #[derive(Debug, Clone, Copy)]
 pub struct Usage {
+    /// Duration of the measurement.
     pub seconds: f64,
+    /// CPU seconds of this process.
     pub client: f64,
-    /// Not a number if the caller may not see it.
+    /// CPU seconds of the brokers. Not a number if the caller may not see it.
     pub server: f64,
+    /// Resident memory of all brokers at the end.
     pub server_resident_bytes: u64,
 }
 
@@ -136,17 +144,20 @@ fn client_cpu() -> f64 {
 }
 
 /// The result of one benchmark.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub struct Report {
+    /// Name of the benchmark.
     pub case: &'static str,
+    /// Number of records that were written or read.
     pub records: u64,
     /// Size of keys and values, in bytes.
     pub bytes: u64,
+    /// The time and resources that the benchmark has used.
     pub usage: Usage,
+    /// Time until a response.
     pub latency: Option<Percentiles>,
+    /// Time from a write until a waiting reader has the record.
     pub end_to_end: Option<Percentiles>,
-    /// Additional figures of this benchmark, by name.
-    pub more: Vec<(&'static str, f64)>,
 }
 
 impl Report {
@@ -194,9 +205,6 @@ impl Report {
         };
         percentiles("", self.latency);
         percentiles("end_to_end_", self.end_to_end);
-        for (name, figure) in &self.more {
-            value[*name] = json!(figure);
-        }
         value
     }
 
@@ -227,7 +235,7 @@ impl Report {
                 ))?;
             }
         }
-        self.more.iter().try_for_each(|(name, figure)| print_line(&format!("  {name}: {figure:.2}")))
+        Ok(())
     }
 }
 

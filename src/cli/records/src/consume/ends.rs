@@ -1,10 +1,11 @@
 //! The ends of partitions, for commands that read what exists now and then stop.
 
-use crate::open_transactions::{high_watermark, wait_until_ended};
+use crate::open_transactions::{DEFAULT_WAIT, wait_until_ended};
 use std::collections::BTreeMap;
+use std::time::Duration;
 use thalweg_cli_common::error::CliError;
 use thalweg_client::{Chunk, Client, Isolation, PartitionReader, TopicChange};
-use thalweg_core::{Offset, TopicPartition};
+use thalweg_types::{Offset, TopicPartition};
 
 /// The partitions that are not read to their end yet, with their ends.
 #[derive(Debug)]
@@ -23,7 +24,7 @@ impl Ends {
     ) -> Result<Ends, CliError> {
         let mut partitions = partitions_of(client, topics).await?;
         partitions.retain(|at| reader.position(at.topic.as_str(), at.partition).is_some());
-        let ends = high_watermarks(client, partitions).await?;
+        let ends = acknowledged_ends(client, partitions, timeout_ms).await?;
         if isolation == Isolation::ReadCommitted {
             let mut unread = ends.clone();
             unread.retain(|at, end| is_unread(reader, at, *end));
@@ -35,6 +36,16 @@ impl Ends {
     /// The end of a partition. `None` if the partition has nothing more to read.
     pub fn end_of(&self, at: &TopicPartition) -> Option<Offset> {
         self.0.get(at).copied()
+    }
+
+    /// Fails if a partition ends before this offset. Call this before [`follow`](Self::follow).
+    pub fn check_start(&self, offset: Offset) -> Result<(), CliError> {
+        let Some((at, end)) = self.0.iter().find(|(_, end)| **end < offset) else { return Ok(()) };
+        let error = CliError::failed(format_args!("offset {offset} is out of range: {at} ends at {end}"));
+        Err(error.with_hint(format!(
+            "choose partitions with --partition, or see their offsets: thalweg topic describe {}",
+            at.topic
+        )))
     }
 
     /// A chunk was read.
@@ -82,15 +93,19 @@ pub async fn partitions_of(client: &Client, topics: &[String]) -> Result<Vec<Top
     Ok(all)
 }
 
-/// The high watermarks of these partitions.
-pub async fn high_watermarks(
+/// The ends of the acknowledged records of these partitions. Waits until those records are replicated, at most
+/// for `timeout_ms` or [`DEFAULT_WAIT`].
+pub async fn acknowledged_ends(
     client: &Client,
     partitions: Vec<TopicPartition>,
+    timeout_ms: Option<u64>,
 ) -> Result<BTreeMap<TopicPartition, Offset>, CliError> {
+    let limit = timeout_ms.map_or(DEFAULT_WAIT, Duration::from_millis);
+    let admin = client.admin();
     let mut ends = BTreeMap::new();
     for at in partitions {
-        let end = high_watermark(client, &at).await?;
-        ends.insert(at, end);
+        let end = admin.acknowledged_end(at.topic.as_str(), at.partition, limit).await;
+        ends.insert(at, end.map_err(CliError::failed)?);
     }
     Ok(ends)
 }

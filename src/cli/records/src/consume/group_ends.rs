@@ -1,12 +1,12 @@
 //! `consume --group --until-end`: finds out whether the group has read what existed at the start.
 
-use super::ends::{high_watermarks, partitions_of};
+use super::ends::{acknowledged_ends, partitions_of};
 use crate::open_transactions::wait_until_ended;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thalweg_cli_common::error::CliError;
 use thalweg_client::{Client, Consumer, Isolation};
-use thalweg_core::{Offset, TopicPartition};
+use thalweg_types::{Offset, TopicPartition};
 
 /// Time limit of a request for committed offsets. Reading waits for it.
 const COMMITTED_LIMIT: Duration = Duration::from_secs(1);
@@ -23,7 +23,7 @@ impl GroupEnds {
         isolation: Isolation,
         timeout_ms: Option<u64>,
     ) -> Result<GroupEnds, CliError> {
-        let mut ends = high_watermarks(client, partitions_of(client, topics).await?).await?;
+        let mut ends = acknowledged_ends(client, partitions_of(client, topics).await?, timeout_ms).await?;
         ends.retain(|_, end| *end > Offset::ZERO);
         if isolation == Isolation::ReadCommitted {
             wait_until_ended(client, &ends, timeout_ms).await?;

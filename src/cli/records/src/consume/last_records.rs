@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use thalweg_client::{Client, Isolation, PartitionReader, ReadError, ReaderConfig, Start};
-use thalweg_core::batch::RecordView;
-use thalweg_core::{Offset, PartitionId};
+use thalweg_types::batch::RecordView;
+use thalweg_types::{Offset, PartitionId};
 use tokio::time::Instant;
 
 use thalweg_cli_common::connect::refused;
@@ -32,7 +32,8 @@ pub async fn start_there(
     ends: Option<&Ends>,
 ) -> Result<(), CliError> {
     for at in partitions_of(client, topics).await? {
-        let (topic, partition) = (at.topic.as_str(), at.partition);
+        let topic = at.topic.as_str();
+        let partition = at.partition;
         let Some(position) = reader.position(topic, partition) else { continue };
         let end = ends.and_then(|ends| ends.end_of(&at)).unwrap_or(position);
         let log_start = client.admin().offset_of(topic, partition, Start::Earliest).await;

@@ -19,8 +19,8 @@ use thalweg_client::{
     Chunk, Client, CommitError, Consumer, ConsumerConfig, ConsumerError, OffsetAndMetadata, OffsetReset,
     Rebalance, RebalanceListener,
 };
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use tokio::task::yield_now;
 
 /// Time limit of the last commit, and then of leaving the group.
@@ -85,6 +85,11 @@ async fn ends(client: &Client, args: &ConsumeArgs) -> Result<Option<GroupEnds>, 
         Some(pattern) => PatternTopics::new(pattern)?.find_new(client).await?,
         None => args.topics.clone(),
     };
+    // The group does not assign a topic that the member may not read, so its end would never be reached.
+    let admin = client.admin();
+    for topic in &topics {
+        permissions::require(&admin, Operation::Read, Resource::topic(topic)).await?;
+    }
     GroupEnds::of(client, &topics, args.isolation.into(), args.timeout_ms).await.map(Some)
 }
 

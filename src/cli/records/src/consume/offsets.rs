@@ -1,14 +1,12 @@
 //! Formats the records of `__consumer_offsets` as text and JSON.
 
 use serde_json::{Map, Value, json};
-use thalweg_core::batch::RecordView;
-use thalweg_core::group::records::RecordError;
-use thalweg_core::group::state::Partitions;
-use thalweg_core::group::{
-    Change, GroupRecord, TRANSACTION_END, decode_lease_marker, decode_transaction_end,
-};
-use thalweg_core::transaction::Outcome;
+use thalweg_group_rules::{Change, GroupRecord, TRANSACTION_END, decode_transaction_end};
 use thalweg_json::bytes_json;
+use thalweg_types::batch::RecordView;
+use thalweg_types::group::Partitions;
+use thalweg_types::shard::{RecordError, decode_lease_marker};
+use thalweg_types::transaction::Outcome;
 
 /// Formats a record as `Name: value` fields separated by tabs.
 pub fn text(record: &RecordView<'_>) -> String {
@@ -113,6 +111,7 @@ fn change(change: &Change) -> Value {
             "epoch": group.epoch,
             "target_epoch": group.target_epoch,
             "assignor": group.assignor,
+            "filter": group.filter,
         }),
         Change::Member(member, value) => json!({
             "kind": "member",
@@ -152,8 +151,10 @@ fn listed(partitions: &Partitions) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::group::{CommittedOffset, GroupId, lease_marker};
-    use thalweg_core::{CoordinatorId, LeaderEpoch, LeaseEpoch, Offset, PartitionId, Timestamp, TopicName};
+    use thalweg_group_rules::CommittedOffset;
+    use thalweg_types::group::GroupId;
+    use thalweg_types::shard::lease_marker;
+    use thalweg_types::{CoordinatorId, LeaderEpoch, LeaseEpoch, Offset, PartitionId, Timestamp, TopicName};
 
     fn view<'a>(key: &'a [u8], value: Option<&'a [u8]>) -> RecordView<'a> {
         RecordView {

@@ -12,10 +12,10 @@ use thalweg_cli_common::format::Format;
 use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_client::proto::DecodedRecord;
 use thalweg_client::{Admin, Chunk, Client};
-use thalweg_core::Offset;
-use thalweg_core::batch::RecordView;
 use thalweg_filter::{Filter, Verdict};
 use thalweg_json::{ambiguity_in, decoded_line, record_json};
+use thalweg_types::Offset;
+use thalweg_types::batch::RecordView;
 use tokio::task::block_in_place;
 
 /// Size of the output buffer in bytes, which is the size of a pipe. The buffer is flushed earlier if no
@@ -45,8 +45,9 @@ pub struct Printer {
     filter: Filter,
     /// The texts of [`Verdict::Open`] and the ambiguous messages that were reported. There are only a few.
     reported_doubts: HashSet<String>,
+    admin: Admin,
     /// Set with `--decode`.
-    decodes_with: Option<Admin>,
+    prints_decoded: bool,
     iso_times: bool,
     left: Option<u64>,
     printed: u64,
@@ -65,7 +66,8 @@ impl Printer {
             out: BufWriter::with_capacity(BUFFER, io::stdout()),
             style,
             filter: args.filter.clone().unwrap_or_default(),
-            decodes_with: (args.decode || args.iso_times).then(|| client.admin()),
+            admin: client.admin(),
+            prints_decoded: args.decode || args.iso_times,
             iso_times: args.iso_times,
             left: args.max_records,
             printed: 0,
@@ -90,6 +92,7 @@ impl Printer {
             self.warn_of_left_out(chunk, record.offset, verdict);
             return Ok(self.next());
         }
+        let decoded = decoded.filter(|_| self.prints_decoded);
         self.write(&chunk.topic, chunk.partition.get(), record, decoded).map_err(CliError::output)?;
         self.printed += 1;
         if let Some(left) = &mut self.left {
@@ -148,8 +151,9 @@ impl Printer {
         // `block_in_place` lets heartbeats continue, even on one processor.
         block_in_place(|| {
             let (begun, mut gathered) = (Instant::now(), self.out.buffer().len());
-            let (mut records, admin, mut ahead) =
-                (chunk.records(scratch), self.decodes_with.clone(), Vec::new());
+            let decodes = self.prints_decoded || self.filter_needs_decoding(chunk, scratch);
+            let admin = decodes.then(|| self.admin.clone());
+            let (mut records, mut ahead) = (chunk.records(scratch), Vec::new());
             let mut decoder =
                 admin.as_ref().map(|admin| Decoder::new(admin, self.iso_times, chunk.records(&mut ahead)));
             while let Some(record) = records.next_record() {
@@ -171,6 +175,20 @@ impl Printer {
             }
             Ok((chunk.next_offset, Next::More))
         })
+    }
+
+    /// Whether the filter names a field of a key or a value in this chunk that has a schema.
+    fn filter_needs_decoding(&self, chunk: &Chunk, scratch: &mut Vec<u8>) -> bool {
+        if !self.filter.names_field() {
+            return false;
+        }
+        let mut records = chunk.records(scratch);
+        while let Some(Ok(record)) = records.next_record() {
+            if self.filter.needs_decoded_field((record.key, record.value), || record.headers.iter()) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Writes all buffered output.

@@ -14,8 +14,8 @@ use thalweg_cli_common::output::check_reader;
 use thalweg_cli_common::permissions;
 use thalweg_cli_common::time::now;
 use thalweg_client::{Chunk, Client, PartitionReader, ReadError, ReaderConfig, Start, TopicChange};
-use thalweg_core::topic_changes::Skipped;
-use thalweg_core::{Offset, PartitionId, TopicName, TopicPartition};
+use thalweg_types::topic_changes::Skipped;
+use thalweg_types::{Offset, PartitionId, TopicName, TopicPartition};
 use tokio::task::yield_now;
 use tokio::time::Instant;
 
@@ -70,6 +70,9 @@ impl Reader {
             true => Some(Ends::of(client, &mut reader, &topics, isolation, args.timeout_ms).await?),
             false => None,
         };
+        if let (Some(ends), Start::Offset(offset)) = (&ends, start) {
+            ends.check_start(offset)?;
+        }
         if let Some(count) = args.tail {
             last_records::start_there(client, &mut reader, &topics, count, isolation, ends.as_ref()).await?;
         }

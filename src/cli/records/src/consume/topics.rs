@@ -6,7 +6,7 @@ use std::time::Duration;
 use thalweg_cli_common::connect::refused;
 use thalweg_cli_common::error::CliError;
 use thalweg_client::Client;
-use thalweg_core::pattern::from_re2_for_ascii;
+use thalweg_types::pattern::from_re2_for_ascii;
 use tokio::time::Instant;
 
 /// How often new topics are compared with the pattern.

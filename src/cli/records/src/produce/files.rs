@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use thalweg_cli_common::error::CliError;
+use thalweg_json::utf16_encoding;
 use tokio::sync::mpsc;
 
 /// Size of one read, in bytes.
@@ -19,11 +20,8 @@ pub struct Chunk {
 }
 
 /// Reads the files on a separate thread, because a read of standard input can block forever. UTF-16 text is
-/// refused unless `allows_any_bytes`.
-pub fn read_chunks(
-    files: &[PathBuf],
-    allows_any_bytes: bool,
-) -> Result<mpsc::Receiver<Result<Chunk, CliError>>, CliError> {
+/// refused.
+pub fn read_chunks(files: &[PathBuf]) -> Result<mpsc::Receiver<Result<Chunk, CliError>>, CliError> {
     let stdin = vec![PathBuf::from("-")];
     let files = if files.is_empty() { stdin } else { files.to_vec() };
     // Report missing files before sending anything.
@@ -33,7 +31,7 @@ pub fn read_chunks(
     let (sender, receiver) = mpsc::channel(CHUNK_QUEUE);
     let read = move || {
         for file in &files {
-            if let Err(error) = read_file(file, allows_any_bytes, &sender) {
+            if let Err(error) = read_file(file, &sender) {
                 // The receiver is dropped only when the command ends.
                 drop(sender.blocking_send(Err(error)));
                 return;
@@ -57,30 +55,7 @@ pub fn file_names(files: &[PathBuf]) -> std::vec::IntoIter<String> {
     if names.is_empty() { vec!["standard input".to_owned()].into_iter() } else { names.into_iter() }
 }
 
-/// The encoding that `iconv` needs, if the first bytes of a file are UTF-16 text, as Windows programs save
-/// it. Its lines would be cut in the middle of a character.
-fn utf16_encoding(bytes: &[u8]) -> Option<&'static str> {
-    if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) {
-        // The byte order mark names the byte order. Only with this encoding does `iconv` remove the mark.
-        return Some("UTF-16");
-    }
-    let start = &bytes[..bytes.len().min(1024)];
-    let zeros = |first: usize| start.iter().skip(first).step_by(2).filter(|byte| **byte == 0).count();
-    let pairs = start.len() / 2;
-    // Nearly every second byte of western text is zero, and no other.
-    let are_high = |zeros: usize| pairs >= 4 && zeros * 10 >= pairs * 9;
-    match (zeros(0), zeros(1)) {
-        (0, high) if are_high(high) => Some("UTF-16LE"),
-        (high, 0) if are_high(high) => Some("UTF-16BE"),
-        _ => None,
-    }
-}
-
-fn read_file(
-    path: &Path,
-    allows_any_bytes: bool,
-    sender: &mpsc::Sender<Result<Chunk, CliError>>,
-) -> Result<(), CliError> {
+fn read_file(path: &Path, sender: &mpsc::Sender<Result<Chunk, CliError>>) -> Result<(), CliError> {
     let mut input: Box<dyn Read> =
         if is_stdin(path) { Box::new(io::stdin().lock()) } else { Box::new(open(path)?) };
     let mut is_first = true;
@@ -95,12 +70,11 @@ fn read_file(
         };
         bytes.truncate(read);
         if std::mem::take(&mut is_first)
-            && !allows_any_bytes
             && let Some(encoding) = utf16_encoding(&bytes)
         {
             let name = file_names(&[path.to_owned()]).next().unwrap_or_default();
             return Err(CliError::failed(format_args!("{name} is UTF-16 text")).with_hint(format!(
-                "convert it: iconv -f {encoding} -t UTF-8 FILE | thalweg produce TOPIC; or keep its bytes with --input lines"
+                "convert it: iconv -f {encoding} -t UTF-8 FILE | thalweg produce TOPIC"
             )));
         }
         if sender.blocking_send(Ok(Chunk { bytes, end_of_file: read == 0 })).is_err() || read == 0 {
@@ -120,28 +94,4 @@ fn open(path: &Path) -> Result<File, CliError> {
         return Err(CliError::failed(format_args!("cannot read {}: it is a folder", path.display())));
     }
     Ok(file)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn utf_16_text_is_recognized() {
-        let little = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
-        let big = |text: &str| text.encode_utf16().flat_map(u16::to_be_bytes).collect::<Vec<u8>>();
-        assert_eq!(utf16_encoding(&little("\u{feff}hello")), Some("UTF-16"));
-        assert_eq!(utf16_encoding(&big("\u{feff}hello")), Some("UTF-16"));
-        assert_eq!(utf16_encoding(&little("hello, world\r\n")), Some("UTF-16LE"));
-        assert_eq!(utf16_encoding(&big("hello, world\r\n")), Some("UTF-16BE"));
-        for other in [
-            &b"hello, world"[..],
-            "gr\u{fc}n".as_bytes(),
-            b"",
-            b"\0\0\0\0\0\0\0\0\0\0",
-            &[0, 1, 0, 0, 7, 0, 9, 9, 1, 2],
-        ] {
-            assert_eq!(utf16_encoding(other), None, "{other:?}");
-        }
-    }
 }

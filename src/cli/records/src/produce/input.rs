@@ -2,6 +2,7 @@
 
 use super::encoder::{Encoder, Parts};
 use super::files::{Chunk, file_names, read_chunks};
+use super::message_id::check_further_record;
 use super::pieces::Pieces;
 use bytes::Bytes;
 use indicatif::ProgressBar;
@@ -12,10 +13,10 @@ use std::sync::Arc;
 use thalweg_cli_args::records::{InputFormat, ProduceArgs};
 use thalweg_cli_common::error::CliError;
 use thalweg_client::{Header, ProducerRecord, TopicMetadata, message_id};
-use thalweg_core::message_id::{numbered, requested};
 use thalweg_json::split::{BrokenArray, Layout, Piece};
 use thalweg_json::{Exported, is_export};
 use thalweg_proto::schema_calls::JsonText;
+use thalweg_types::message_id::{IdFingerprint, IdPositions, fingerprint_header, numbered, requested};
 use tokio::sync::mpsc;
 
 /// Maximum number of bytes that JSON adds to an exported record.
@@ -45,6 +46,7 @@ pub struct Input<'a> {
     encoded: std::vec::IntoIter<InputRecord>,
     /// The number of records that were returned.
     count: usize,
+    positions: IdPositions,
 }
 
 /// One record of the input.
@@ -53,8 +55,15 @@ pub struct InputRecord {
     exported: Option<Exported>,
     /// `None` if the record comes from the arguments alone.
     place: Option<LineLocation>,
-    /// The id that `--message-id` gives to the record.
-    message_id: Option<String>,
+    message_id: Option<NumberedId>,
+}
+
+/// The id that `--message-id` gives to a record.
+struct NumberedId {
+    id: String,
+    fingerprint: IdFingerprint,
+    /// The text of the fingerprint, once the record has its position.
+    fingerprint_text: String,
 }
 
 /// The place of a line in the input, for errors.
@@ -84,7 +93,7 @@ impl<'a> Input<'a> {
                 mpsc::channel(1).1,
                 Some(InputRecord { line: Vec::new(), exported: None, place: None, message_id: None }),
             ),
-            false => (read_chunks(&args.files, args.input == Some(InputFormat::Lines))?, None),
+            false => (read_chunks(&args.files)?, None),
         };
         let mut files = file_names(&args.files);
         let parser = LineParser::new(args, files.next().unwrap_or_default());
@@ -104,37 +113,54 @@ impl<'a> Input<'a> {
             unencoded: Vec::new(),
             encoded: Vec::new().into_iter(),
             count: 0,
+            positions: IdPositions::default(),
         })
     }
 
     /// Waits for the next record. `None` at the end of the input. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<InputRecord>, CliError> {
-        let Some(mut record) = self.next_without_id().await? else { return Ok(None) };
-        if let Some(id) = &self.args.message_id
-            && requested(record.headers(&[]).iter().copied()) == Ok(None)
-        {
-            record.message_id = Some(numbered(id, self.count));
-        }
-        self.count += 1;
-        Ok(Some(record))
-    }
-
-    async fn next_without_id(&mut self) -> Result<Option<InputRecord>, CliError> {
         if self.encoder.is_none() {
-            return self.next_unencoded().await;
+            let record = self.next_unencoded().await?;
+            return record.map(|record| self.with_id(record)).transpose();
         }
         if self.encoded.len() == 0 {
             if self.unencoded.is_empty() {
                 let first = self.next_unencoded().await?;
+                let first = first.map(|record| self.with_id(record)).transpose()?;
                 self.unencoded.extend(first);
                 while let Some(line) = self.lines.next() {
-                    let further = self.parse(line)?;
+                    let further = self.parse(line)?.map(|record| self.with_id(record)).transpose()?;
                     self.unencoded.extend(further);
                 }
             }
             self.encode().await?;
         }
         Ok(self.encoded.next())
+    }
+
+    /// Gives a record the next id of `--message-id`. The record must not be encoded yet, because a
+    /// repeat can be encoded with a newer schema.
+    fn with_id(&mut self, mut record: InputRecord) -> Result<InputRecord, CliError> {
+        if self.count == 1 {
+            check_further_record(self.args)?;
+        }
+        if let Some(id) = &self.args.message_id
+            && requested(record.headers(&[]).iter().copied()) == Ok(None)
+        {
+            let ProducerRecord { key, value, .. } = self.to_send(&record, &[]);
+            let fingerprint = IdFingerprint::of(key, value, None);
+            let id = numbered(id, self.count);
+            record.message_id = Some(NumberedId { id, fingerprint, fingerprint_text: String::new() });
+        }
+        self.count += 1;
+        Ok(record)
+    }
+
+    /// Gives a record with a numbered id the next [position](IdPositions) of its partition.
+    pub fn assign_position(&mut self, record: &mut InputRecord, partition: Option<i32>) {
+        if let Some(id) = &mut record.message_id {
+            id.fingerprint_text = self.positions.next_fingerprint(id.fingerprint, partition);
+        }
     }
 
     /// Encodes the records that wait. Cancel safe.
@@ -148,7 +174,7 @@ impl<'a> Input<'a> {
         let with_parts = |(record, parts): (InputRecord, [Option<Bytes>; 2])| {
             let [key, value] = parts.map(|part| part.map(Vec::from));
             let exported = Some(Exported { key, value, ..record.exported.unwrap_or_default() });
-            InputRecord { line: Vec::new(), exported, place: record.place, message_id: None }
+            InputRecord { line: Vec::new(), exported, place: record.place, message_id: record.message_id }
         };
         self.encoded = Vec::from_iter(self.unencoded.drain(..).zip(parts).map(with_parts)).into_iter();
         Ok(())
@@ -209,7 +235,7 @@ impl<'a> Input<'a> {
         let mark = line.len() - self.parser.without_mark(&line).len();
         line.drain(..mark);
         let is_encoded @ [_, is_json] = self.encoder.as_ref().map(Encoder::parts).unwrap_or_default();
-        let exported = match self.parser.format_of(&line)? {
+        let exported = match self.parser.format {
             // Ignore empty lines between lines of JSON.
             format if (is_json || format == InputFormat::Json) && line.trim_ascii().is_empty() => {
                 return Ok(None);
@@ -297,62 +323,43 @@ impl InputRecord {
         }
         let own = self.exported.iter().flat_map(|exported| &exported.headers);
         let own = own.map(|(key, value)| Header { key, value: value.as_deref() });
-        own.chain(common.iter().copied()).chain(self.message_id.as_deref().map(message_id)).collect()
+        let id = self
+            .message_id
+            .iter()
+            .flat_map(|one| [message_id(&one.id), fingerprint_header(&one.fingerprint_text)]);
+        own.chain(common.iter().copied()).chain(id).collect()
     }
 }
 
 /// Parses the lines of one file.
 struct LineParser {
-    /// `None` until the first line decides.
-    format: Option<InputFormat>,
-    /// Whether the arguments leave the format open.
-    is_format_guessed: bool,
-    /// Whether a line of this file has caused a warning.
-    has_warned: bool,
+    format: InputFormat,
+    /// Whether the next line that looks like an exported record causes a warning.
+    warns_of_export: bool,
     max_request_size: usize,
     /// Whether a plain line begins with a key.
     has_keys: bool,
-    /// Whether `--keep-partitions` is set.
-    keeps_partitions: bool,
     /// The current line.
     place: LineLocation,
 }
 
 impl LineParser {
     fn new(args: &ProduceArgs, file: String) -> LineParser {
-        // A key separator implies plain lines.
-        let lines = args.key_separator.is_some().then_some(InputFormat::Lines);
         let has_keys = args.key_separator.is_some() || args.null_value;
         let place = LineLocation { file: file.into(), line: 0 };
         LineParser {
-            format: args.input.or(lines),
-            is_format_guessed: args.input.or(lines).is_none(),
-            has_warned: false,
+            format: args.input.unwrap_or(InputFormat::Lines),
+            warns_of_export: args.input.is_none() && !has_keys,
             max_request_size: args.max_request_size,
             has_keys,
-            keeps_partitions: args.keep_partitions,
             place,
         }
     }
 
-    /// Returns the format of the next line.
-    fn format_of(&mut self, line: &[u8]) -> Result<InputFormat, CliError> {
-        let detect = || if is_export(line) { InputFormat::Json } else { InputFormat::Lines };
-        let format = *self.format.get_or_insert_with(detect);
-        if self.keeps_partitions && self.is_format_guessed && format == InputFormat::Lines {
-            let file = &self.place.file;
-            let error =
-                CliError::usage(format_args!("--keep-partitions has no effect: {file} has plain lines"));
-            return Err(error.with_hint("if each line is a record, add --input json"));
-        }
-        Ok(format)
-    }
-
-    /// Removes a byte-order mark from the beginning of a file with exported records or with keys. Some editors
-    /// and shells add it.
+    /// Removes a byte-order mark from the beginning of a file with keys. Some editors and shells add it.
     fn without_mark<'a>(&self, line: &'a [u8]) -> &'a [u8] {
         match line.strip_prefix(b"\xef\xbb\xbf") {
-            Some(rest) if self.place.line == 1 && (self.has_keys || is_export(rest)) => rest,
+            Some(rest) if self.place.line == 1 && self.has_keys => rest,
             _ => line,
         }
     }
@@ -389,8 +396,7 @@ impl LineParser {
         CliError::failed(format_args!("{}: {why}", self.place))
     }
 
-    /// Parses a record. If the format is a guess, a line that would be a plain value at the start of a file is
-    /// an error.
+    /// Parses a record.
     fn exported(&self, line: &[u8]) -> Result<Exported, CliError> {
         let exported = thalweg_json::parse(line).map_err(|why| {
             CliError::failed(format_args!(
@@ -399,14 +405,6 @@ impl LineParser {
             ))
             .with_hint("--input lines sends each line as it is")
         })?;
-        if self.is_format_guessed && !exported.is_complete {
-            let error = CliError::failed(format_args!(
-                "{} is not a complete record, unlike the first line",
-                self.place
-            ));
-            return Err(error
-                .with_hint("--input json reads each line as a record, and --input lines sends it as it is"));
-        }
         if let Some(field) = exported.ignored_field {
             let error = CliError::failed(format_args!(
                 "{} has the field \"{field}\", which a record would lose",
@@ -417,12 +415,13 @@ impl LineParser {
         Ok(exported)
     }
 
-    /// Warns about an exported record in a file that was taken for plain lines.
+    /// Warns once if `--input json` seems to be forgotten. The line is still a value.
     fn warn_if_exported(&mut self, line: &[u8]) {
-        if self.is_format_guessed && !self.has_warned && line.starts_with(EXPORT_START) && is_export(line) {
-            self.has_warned = true;
+        if self.warns_of_export && line.starts_with(EXPORT_START) && is_export(line) {
+            self.warns_of_export = false;
             eprintln!(
-                "warning: {} is an exported record, but is sent as a plain value like the first line; set --input",
+                "warning: {} looks like an exported record, and is sent as a value; to write the record that it \
+                 describes, use --input json",
                 self.place
             );
         }
@@ -431,8 +430,8 @@ impl LineParser {
     /// Maximum length of a line in bytes. In JSON, one byte can take up to six.
     fn max_line_bytes(&self) -> usize {
         match self.format {
-            Some(InputFormat::Lines | InputFormat::Array) => self.max_request_size,
-            _ => self.max_request_size.saturating_mul(6).saturating_add(JSON_OVERHEAD),
+            InputFormat::Lines | InputFormat::Array => self.max_request_size,
+            InputFormat::Json => self.max_request_size.saturating_mul(6).saturating_add(JSON_OVERHEAD),
         }
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use thalweg_cli_common::error::CliError;
 use thalweg_client::{DelayedRecord, DeliveryError, Offset, PartitionId, RecordMetadata};
-use thalweg_core::ErrorCode;
+use thalweg_types::ErrorCode;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 /// With `-o json`, the maximum number of records whose acknowledgement is not printed yet. Sending waits at
@@ -19,11 +19,11 @@ const PRINT_QUEUE: usize = 64 * 1024;
 pub struct Results {
     delivered: AtomicU64,
     failed: AtomicU64,
-    first_failure: Mutex<Option<Failure>>,
+    first_failure: Mutex<Option<UndeliveredRecord>>,
 }
 
 /// A record that was not delivered.
-pub struct Failure {
+pub struct UndeliveredRecord {
     /// The reason.
     pub error: DeliveryError,
     /// The record's place in the input, if this record alone was refused: it is too large, or not valid.
@@ -56,7 +56,7 @@ impl Results {
                 first.take_if(|first| {
                     is_invalid && first.error.code() == error.code() && why_invalid(&first.error).is_none()
                 });
-                first.get_or_insert(Failure { error, place });
+                first.get_or_insert(UndeliveredRecord { error, place });
                 self.failed.fetch_add(1, Ordering::Release);
             }
         }
@@ -73,7 +73,7 @@ impl Results {
     }
 
     /// The first failed record.
-    pub fn take_failure(&self) -> Option<Failure> {
+    pub fn take_failure(&self) -> Option<UndeliveredRecord> {
         self.first_failure.lock().take()
     }
 }

@@ -108,7 +108,7 @@ async fn write(
         let (mut next, mut count, mut is_read) = (Some(first), 0, true);
         let until = sending.args.transaction_ms.map(|millis| Instant::now() + Duration::from_millis(millis));
         while let Some(record) = next {
-            if !sending.send(&target, input.input, &record).await? {
+            if !sending.send(&target, input.input, record).await? {
                 // A record has failed, which the commit reports, or nobody reads the output any more.
                 is_read = sending.results.failed() > 0;
                 break;

@@ -1,6 +1,5 @@
 //! `thalweg queue dead`, `retry` and `discard`.
 
-use super::client_redrive;
 use serde_json::{Value, json};
 use thalweg_cli_args::queues::{DeadSelection, DiscardArgs, RetryArgs};
 use thalweg_cli_common::error::CliError;
@@ -9,10 +8,10 @@ use thalweg_cli_common::hints::queue_error;
 use thalweg_cli_common::output::{print_json, print_line, print_lines, table};
 use thalweg_cli_common::permissions;
 use thalweg_client::{Admin, Client, ClientError, proto};
-use thalweg_core::access::Operation;
-use thalweg_core::{ErrorCode, Retriable};
 use thalweg_json::{dead_range_json, dead_record_json, redrive_json, retry_json};
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
+use thalweg_types::access::Operation;
 
 /// How many refused letters get a warning each.
 const MAX_WARNINGS: usize = 20;
@@ -40,7 +39,7 @@ impl Selected {
     }
 
     fn error(&self, error: ClientError) -> CliError {
-        call_error(error, &self.queue)
+        queue_error(error, &self.queue)
     }
 
     /// Says if a command has found nothing because of the caller's rights.
@@ -59,22 +58,6 @@ impl Selected {
             );
         }
     }
-}
-
-fn is_unknown_call(error: &ClientError) -> bool {
-    matches!(error, ClientError::Transport(status) if status.code() == tonic::Code::Unimplemented)
-}
-
-fn is_cluster_too_old(error: &ClientError) -> bool {
-    is_unknown_call(error) || error.code() == Some(ErrorCode::IncompatibleFeatureLevel)
-}
-
-fn call_error(error: ClientError, queue: &str) -> CliError {
-    if is_unknown_call(&error) {
-        return CliError::failed("this needs servers of version 0.11 or later")
-            .with_hint("upgrade the cluster, or use the command line of its version");
-    }
-    queue_error(error, queue)
 }
 
 /// Runs `queue dead`.
@@ -143,7 +126,7 @@ async fn show(global: &Global, admin: &Admin, request: &proto::GetDeadRecordRequ
         Some(ErrorCode::OffsetOutOfRange) => {
             CliError::failed(error).with_hint(format!("list the dead records: thalweg queue dead {queue}"))
         }
-        _ => call_error(error, queue),
+        _ => queue_error(error, queue),
     })?;
     if global.output == OutputFormat::Json {
         return print_json(&dead_record_json(found));
@@ -170,10 +153,10 @@ fn printable(bytes: Option<&[u8]>) -> String {
 /// Runs `queue retry`.
 pub async fn retry(global: &Global, client: &Client, args: RetryArgs) -> Result<(), CliError> {
     let selected = Selected::new(args.selection)?;
-    if args.from_dead_letter_topic {
-        return redrive(global, client, &selected, args.include_unknown).await;
-    }
     let admin = &client.admin();
+    if args.from_dead_letter_topic {
+        return redrive(global, admin, &selected, args.include_unknown).await;
+    }
     let mut total = proto::RetryDeadRecordsResponse::default();
     for &partition in &selected.partitions {
         let request = proto::RetryDeadRecordsRequest {
@@ -197,12 +180,10 @@ pub async fn retry(global: &Global, client: &Client, args: RetryArgs) -> Result<
 
 async fn redrive(
     global: &Global,
-    client: &Client,
+    admin: &Admin,
     selected: &Selected,
     include_unknown: bool,
 ) -> Result<(), CliError> {
-    let admin = &client.admin();
-    let mut is_by_server = true;
     let mut total = proto::RedriveDeadLettersResponse::default();
     for &partition in &selected.partitions {
         let request = proto::RedriveDeadLettersRequest {
@@ -213,19 +194,11 @@ async fn redrive(
             include_unknown,
             resume: None,
         };
-        match admin.redrive_dead_letters(&request).await {
-            Ok(step) => drop(total.add_step(step)),
-            Err(error) if is_cluster_too_old(&error) && selected.topic.is_empty() => {
-                is_by_server = false;
-                total.records = client_redrive::run(client, &selected.queue).await?;
-            }
-            Err(error) => return Err(redrive_error(error, selected)),
-        }
+        let step = admin.redrive_dead_letters(&request).await;
+        total.add_step(step.map_err(|error| redrive_error(error, selected))?);
     }
     explain(&total);
-    if is_by_server {
-        note_remaining(admin, selected).await;
-    }
+    note_remaining(admin, selected).await;
     if global.output == OutputFormat::Json {
         print_json(&redrive_json(&selected.queue, &total))?;
         return check_refusals(&total);
@@ -236,10 +209,9 @@ async fn redrive(
 
 fn redrive_error(error: ClientError, selected: &Selected) -> CliError {
     let hint = match error.code() {
-        _ if is_unknown_call(&error) => return selected.error(error),
         Some(ErrorCode::InvalidConfig) => "leave out --from-dead-letter-topic",
         Some(ErrorCode::UnknownTopic | ErrorCode::UnknownPartition) => return selected.error(error),
-        Some(code) if code.retriable() == Retriable::No => return selected.error(error),
+        _ if !error.retriable() => return selected.error(error),
         _ => "some letters may be sent back already; run the command again soon, to send the rest",
     };
     CliError::failed(error).with_hint(hint)
@@ -276,7 +248,6 @@ fn explain(total: &proto::RedriveDeadLettersResponse) {
         (total.uncopied, "warning: dead records that are not sent back because they have no letter yet"),
         (total.unverified, "note: letters that were sent back although the queue does not know them as dead"),
         (total.skipped, "note: letters that were left out because their records are no longer dead"),
-        (total.records, "note: copies that consumer groups read too, and in compacted topics other queues"),
     ] {
         if count > 0 {
             eprintln!("{text}: {count}");

@@ -3,7 +3,7 @@
 mod command;
 mod decoder;
 mod error_output;
-pub(super) mod halt;
+mod halt;
 mod printer;
 mod processes;
 mod progress;
@@ -28,8 +28,8 @@ use thalweg_cli_common::hints::queue_error;
 use thalweg_cli_common::permissions;
 use thalweg_cli_common::signals::{exit_on_second_signal, stop_signal};
 use thalweg_client::{Client, Job, JobError, WorkerConfig};
-use thalweg_core::ErrorCode;
-use thalweg_core::access::Operation;
+use thalweg_types::ErrorCode;
+use thalweg_types::access::Operation;
 
 /// The records that are locked at the same time if they are only printed.
 const PRINTED_AT_ONCE: usize = 100;
@@ -91,7 +91,7 @@ async fn until_done(args: &WorkArgs, progress: &Progress) -> Result<(), CliError
     let idle = timeout.map(|timeout| progress.until_timeout(timeout, args.until_end));
     tokio::select! {
         result = stop_signal() => result.and_then(|()| stopped(args.until_end)),
-        result = progress.until_end(), if args.until_end => result,
+        result = progress.until_end(timeout), if args.until_end => result,
         // `until_end` prints the problems itself.
         () = progress.warn_of_problems(), if !args.until_end => Ok(()),
         Some(result) = OptionFuture::from(idle) => result,

@@ -11,8 +11,8 @@ use thalweg_broker::{
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::Global;
 use thalweg_cli_parser::BrokerArgs;
-use thalweg_core::{BrokerId, ClusterId};
 use thalweg_log::storage::OsStorage;
+use thalweg_types::{BrokerId, ClusterId};
 
 /// Time to wait before a restart, if the metadata went back to an older state during the start.
 const RESTART_PAUSE: Duration = Duration::from_millis(500);

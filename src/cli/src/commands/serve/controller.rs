@@ -7,9 +7,8 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::Global;
 use thalweg_cli_parser::ControllerArgs;
 use thalweg_controller::{Controller, ControllerConfig};
-use thalweg_core::metadata::Endpoint;
-use thalweg_core::{ClusterId, NodeId};
 use thalweg_runtime::config::HostPort;
+use thalweg_types::{ClusterId, Endpoint, NodeId};
 
 /// Runs until SIGTERM or Ctrl-C.
 pub async fn run(global: &Global, args: ControllerArgs) -> Result<(), CliError> {
@@ -66,6 +65,10 @@ async fn config(args: ControllerArgs) -> Result<ControllerConfig, CliError> {
         auto_balance: args.auto_balance,
         max_moves_per_broker: args.max_moves_per_broker,
         max_moves: args.max_moves,
+        repair_after: args.repair_after,
+        rebalance_after: args.rebalance_after,
+        manual_assignment_hold: args.manual_assignment_hold,
+        stalled_move_after: args.stalled_move_after,
         raft_tick: args.raft_tick,
         ..ControllerConfig::new(node_id, args.voters, args.data_dir)
     })

@@ -6,7 +6,7 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::Global;
 use thalweg_cli_parser::CoordinatorArgs;
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorError, StartError};
-use thalweg_core::{ClusterId, CoordinatorId};
+use thalweg_types::{ClusterId, CoordinatorId};
 
 /// Time to wait before a restart, if the metadata went back to an older state during the start.
 const RESTART_PAUSE: Duration = Duration::from_millis(500);

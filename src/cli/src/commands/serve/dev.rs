@@ -18,14 +18,12 @@ use thalweg_cli_common::global::Global;
 use thalweg_cli_parser::DevArgs;
 use thalweg_controller::{Controller, ControllerConfig, Voter};
 use thalweg_coordinator::{Coordinator, CoordinatorConfig, CoordinatorHandle};
-use thalweg_core::metadata::Endpoint;
-use thalweg_core::{BrokerId, ClusterId, CoordinatorId, NodeId};
 use thalweg_log::meta_properties::MetaProperties;
 use thalweg_log::storage::OsStorage;
-use thalweg_runtime::config::ConfigFile;
-use thalweg_runtime::config::HostPort;
+use thalweg_runtime::config::{ConfigFile, HostPort};
 use thalweg_runtime::observe::Registry;
 use thalweg_runtime::{ServerTls, Shutdown};
+use thalweg_types::{BrokerId, ClusterId, CoordinatorId, Endpoint, NodeId};
 use tokio::task::{JoinError, JoinSet};
 
 /// The usual port of Kafka.
@@ -450,7 +448,7 @@ async fn first_kafka_port(
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, if is_usual { KAFKA_PORT } else { 0 }));
     // A broker would advertise another host for a port on which it listens only here.
     let is_local = args.advertise.is_none();
-    Ok(Some(address).filter(|_| is_local))
+    Ok(is_local.then_some(address))
 }
 
 /// Returns the folder of a node: `logs`, `logs-1`, `logs-2` and so on. The first folder has no number, so

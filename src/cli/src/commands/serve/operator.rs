@@ -17,13 +17,14 @@ use thalweg_operator::{Kubernetes, LeaseConfig, Operator, OperatorConfig, Reconc
 const SHORTEST: Duration = Duration::from_millis(10);
 
 /// Runs until SIGTERM or Ctrl-C, or runs a subcommand.
-pub async fn run(global: &Global, args: OperatorArgs) -> Result<(), CliError> {
+pub async fn run(global: &Global, mut args: OperatorArgs) -> Result<(), CliError> {
     match &args.command {
         Some(OperatorCommand::Crds) => return crds(global.output),
         Some(OperatorCommand::Prepare { release }) => return prepare_release(global, release).await,
         None => {}
     }
     let pace = pace(&args)?;
+    args.server.tls_server_names = super::names_for_metrics_only();
     let process = Process::begin("thalweg-operator", &args.server, None, &global.tls, "info")?;
     let served = serve(&process, global, args, pace).await;
     process.end().await;

@@ -15,7 +15,7 @@ fn fixture() -> Fixture {
     let (queue, queued) = mpsc::channel(1);
     let (cancels, cancelled) = mpsc::unbounded_channel();
     let target =
-        Target { id: CoordinatorId(1), epoch: CoordinatorEpoch(1), endpoint: "127.0.0.1:1".to_owned() };
+        StreamPeer { id: CoordinatorId(1), epoch: CoordinatorEpoch(1), endpoint: "127.0.0.1:1".to_owned() };
     let metadata = Arc::new(MetadataStore::new());
     let ended = Arc::default();
     let budget = ByteBudget::new(1 << 20);
@@ -60,7 +60,7 @@ async fn a_call_is_not_sent_after_its_caller_gave_up() {
     let now = began + Duration::from_secs(10);
     let message = fixture.exchange.next_message(now).unwrap();
     assert_eq!(message.calls.iter().map(|call| (call.id, call.within_ms)).collect::<Vec<_>>(), [(2, 50_000)]);
-    assert!(matches!(late.try_recv(), Ok(Err(Failure::NotSent(_)))));
+    assert!(matches!(late.try_recv(), Ok(Err(AttemptError::NotSent(_)))));
     assert!(in_time.try_recv().is_err(), "it is under way");
     let _late = fixture.ask(3, heartbeat(0), began);
     assert!(fixture.exchange.next_message(now).is_none(), "an empty message is not sent");

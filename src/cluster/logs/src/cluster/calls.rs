@@ -5,22 +5,24 @@
 //! itself.
 
 use super::ClusterLogs;
-use crate::caller::{Caller, Source};
+use crate::caller::{CallOrigin, Caller};
 use crate::logs::Deadlines;
 use crate::produce::batch::BatchResult;
 use crate::produce::fence::Writer;
+use crate::selection::Decoding;
 use crate::stream::MessageStream;
 use crate::transaction::Transaction;
 use crate::{CallFuture, forward, produce, read};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
-use thalweg_core::metadata::limits::MAX_PARTITIONS;
-use thalweg_core::transaction::{BatchToWrite, TransactionalWrite};
 use thalweg_partition::append::Acks;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::ErrorCode;
+use thalweg_types::limits::MAX_PARTITIONS;
+use thalweg_types::transaction::{BatchToWrite, TransactionalWrite};
 
 impl ClusterLogs {
     /// Serves Produce.
@@ -30,10 +32,10 @@ impl ClusterLogs {
         request: v1::ProduceRequest,
     ) -> CallFuture<'_, v1::ProduceResponse> {
         match caller.source {
-            Source::Client => {
+            CallOrigin::Client => {
                 Box::pin(forward::produce::produce_as(self, caller.access.clone(), request, caller.deadline))
             }
-            Source::Server { .. } => {
+            CallOrigin::Server { .. } => {
                 Box::pin(produce::unary::produce(&self.writes, request, Writer::of(caller), caller.deadline))
             }
         }
@@ -46,8 +48,8 @@ impl ClusterLogs {
         inbound: MessageStream<v1::ProduceStreamRequest>,
     ) -> MessageStream<v1::ProduceStreamResponse> {
         match caller.source {
-            Source::Client => forward::produce_stream::serve(Arc::clone(self), caller.access, inbound),
-            Source::Server { .. } => {
+            CallOrigin::Client => forward::produce_stream::serve(Arc::clone(self), caller.access, inbound),
+            CallOrigin::Server { .. } => {
                 produce::stream::serve(Arc::clone(&self.writes), inbound, Writer::of(&caller))
             }
         }
@@ -99,23 +101,36 @@ impl ClusterLogs {
         request: v1::FetchRequest,
     ) -> CallFuture<'_, (v1::FetchResponse, Charge)> {
         match caller.source {
-            Source::Client => Box::pin(forward::fetch::fetch(self, request, caller.deadline)),
-            Source::Server { .. } => Box::pin(read::fetch::fetch(&self.local, request, caller.deadline)),
+            CallOrigin::Client => {
+                let metadata = &self.context.metadata;
+                let filter = self.selector().for_reader(metadata, caller, &request.filter, Decoding::STORED);
+                let deadline = caller.deadline;
+                Box::pin(
+                    async move { forward::fetch::fetch_matching(self, request, filter?, deadline).await },
+                )
+            }
+            CallOrigin::Server { .. } => Box::pin(read::fetch::fetch(
+                &self.local,
+                &self.local.answers_internal,
+                request,
+                caller.deadline,
+            )),
         }
     }
 
     /// Serves FetchStream.
     pub fn fetch_stream(
         self: &Arc<Self>,
-        source: Source,
+        source: CallOrigin,
         inbound: MessageStream<v1::FetchStreamRequest>,
     ) -> MessageStream<v1::FetchStreamResponse> {
         match source {
-            Source::Client => forward::fetch_stream::serve(Arc::clone(self), inbound),
+            CallOrigin::Client => forward::fetch_stream::serve(Arc::clone(self), inbound),
             // Another broker may read more partitions on one stream than a client, because a group member can
             // have that many here.
-            Source::Server { .. } => {
-                read::fetch_stream::serve(Arc::clone(&self.local), inbound, MAX_PARTITIONS)
+            CallOrigin::Server { .. } => {
+                let budget = Arc::clone(&self.local.answers_internal);
+                read::fetch_stream::serve(Arc::clone(&self.local), budget, inbound, MAX_PARTITIONS)
             }
         }
     }
@@ -127,12 +142,13 @@ impl ClusterLogs {
         request: v1::TailRequest,
     ) -> CallFuture<'a, MessageStream<v1::TailResponse>> {
         Box::pin(async move {
-            Ok(match caller.source {
-                Source::Client => {
-                    forward::tail::tail(Arc::clone(self), request, caller.deadline).await?.boxed()
-                }
-                Source::Server { .. } => read::tail::tail(Arc::clone(&self.local), request).await?.boxed(),
-            })
+            if caller.source != CallOrigin::Client {
+                return Err(ApiError::new(
+                    ErrorCode::Unsupported,
+                    "Tail is served only on the port for clients",
+                ));
+            }
+            Ok(forward::tail::tail(Arc::clone(self), caller, request).await?.boxed())
         })
     }
 
@@ -144,8 +160,8 @@ impl ClusterLogs {
     ) -> CallFuture<'_, v1::ListOffsetsResponse> {
         let deadlines = Deadlines::of_listing(request.partitions.len(), self.local.until(caller.deadline));
         match caller.source {
-            Source::Client => Box::pin(forward::offsets::list_offsets(&self.local, request, deadlines)),
-            Source::Server { .. } => {
+            CallOrigin::Client => Box::pin(forward::offsets::list_offsets(&self.local, request, deadlines)),
+            CallOrigin::Server { .. } => {
                 Box::pin(read::list_offsets::list_offsets(Arc::clone(&self.local), request))
             }
         }
@@ -159,8 +175,8 @@ impl ClusterLogs {
     ) -> CallFuture<'_, v1::DeleteRecordsResponse> {
         let until = self.local.until(caller.deadline);
         match caller.source {
-            Source::Client => Box::pin(forward::offsets::delete_records(&self.local, request, until)),
-            Source::Server { .. } => {
+            CallOrigin::Client => Box::pin(forward::offsets::delete_records(&self.local, request, until)),
+            CallOrigin::Server { .. } => {
                 Box::pin(read::list_offsets::delete_records(Arc::clone(&self.local), request))
             }
         }

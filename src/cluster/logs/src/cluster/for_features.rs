@@ -9,13 +9,14 @@ use crate::logs::{
 };
 use crate::{BrokerContext, CallFuture, forward, read};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use std::ops::Range;
-use thalweg_core::stored_read::Ends;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId};
 use thalweg_partition::errors;
 use thalweg_proto::v1::partition_data::Data;
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::stored_read::Ends;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionId};
 
 impl Logs for ClusterLogs {
     fn context(&self) -> &BrokerContext {
@@ -32,6 +33,12 @@ impl Logs for ClusterLogs {
 
     fn offsets(&self, request: OffsetsRequest) -> CallFuture<'_, Vec<Result<FoundOffset, ApiError>>> {
         Box::pin(offsets(self, request))
+    }
+
+    fn may_be_set_aside<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            self.local.all_set_aside_topics().await.is_none_or(|topics| topics.contains_key(topic))
+        })
     }
 
     fn local_log_start(&self, partition: &PartitionRef) -> Option<Offset> {
@@ -76,7 +83,9 @@ async fn read_batches(logs: &ClusterLogs, request: ReadRequest) -> Result<ReadRe
     let fetched = match source {
         ReadSource::Nearest => forward::fetch::fetch(logs, request, deadline).await,
         ReadSource::Leader => forward::fetch::fetch_with(logs, request, deadline, false).await,
-        ReadSource::LocalLeader => read::fetch::fetch_with(&logs.local, request, deadline, true).await,
+        ReadSource::LocalLeader => {
+            read::fetch::fetch_with(&logs.local, &logs.local.answers_internal, request, deadline, true).await
+        }
     };
     match (fetched, single) {
         (Ok((response, charge)), _) => Ok(ReadResponse {
@@ -117,6 +126,8 @@ fn fetch_request(request: ReadRequest, max_fetch_bytes: usize) -> v1::FetchReque
         format: v1::RecordFormat::Batches.into(),
         routing: routing.into(),
         rack: String::new(),
+        with_redriven_jobs: request.with_redriven_jobs,
+        filter: String::new(),
     }
 }
 
@@ -182,6 +193,7 @@ fn found_offset(result: &v1::ListOffsetsResult) -> Result<FoundOffset, ApiError>
     let offset = (result.offset >= 0).then_some(Offset(result.offset));
     Ok(FoundOffset {
         offset,
+        acknowledged_end: result.acknowledged_end_offset.map(Offset),
         log_start: result.log_start_offset.map(Offset),
         leader_epoch: LeaderEpoch(result.leader_epoch),
     })

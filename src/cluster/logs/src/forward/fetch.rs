@@ -12,20 +12,21 @@
 use super::route::{Nearest, follower_refused, nearest};
 use crate::ClusterLogs;
 use crate::logs::MAX_PARTITIONS;
-use crate::peers::failure::{Failure, field_without_routing};
+use crate::peers::failure::{PeerError, field_without_routing};
 use crate::read;
 use crate::read::fetch::{DEFAULT_ANSWER_BYTES, DEFAULT_MAX_WAIT_MS, MAX_WAIT_MS};
-use crate::retry::{Next, Retryable, Route, retry};
+use crate::retry::{Next, Retryable, Route};
+use crate::selection::ReaderFilter;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
-use thalweg_core::{BrokerId, ErrorCode};
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use thalweg_proto::v1::partition_data::Data;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::{BrokerId, ErrorCode};
 use tokio::time::Instant;
 use tonic_prost::prost::Message;
 
@@ -47,6 +48,28 @@ pub async fn fetch(
     fetch_with(logs, request, deadline, true).await
 }
 
+/// Like [`fetch`], without the records that fail the filter. The leaders send all records to this broker.
+pub async fn fetch_matching(
+    logs: &ClusterLogs,
+    request: v1::FetchRequest,
+    filter: Option<ReaderFilter>,
+    deadline: Option<Instant>,
+) -> Result<(v1::FetchResponse, Charge), ApiError> {
+    if filter.is_some() && request.format() == v1::RecordFormat::Batches {
+        return Err(ApiError::invalid("filter", "a filter needs plain records, not RECORD_FORMAT_BATCHES"));
+    }
+    let (mut answer, charge) = fetch(logs, request, deadline).await?;
+    if let Some(filter) = filter {
+        for partition in &mut answer.partitions {
+            if let Some(Data::Records(set)) = &mut partition.data {
+                filter.select(&partition.topic, &mut set.records).await?;
+            }
+        }
+        answer.is_filtered = true;
+    }
+    Ok((answer, charge))
+}
+
 /// Like [`fetch`]. Without `uses_followers`, all partitions are read at their leaders.
 pub async fn fetch_with(
     logs: &ClusterLogs,
@@ -63,11 +86,11 @@ pub async fn fetch_with(
     let wait_until = capped(Instant::now() + max_wait);
     if is_local(logs, &request) {
         if request.routing() == v1::Routing::LeaderOnly {
-            return read::fetch::fetch(&logs.local, request, deadline).await;
+            return read::fetch::fetch(&logs.local, &logs.local.answers, request, deadline).await;
         }
         // Only a call for one partition fails as a whole if the leadership moves while it waits.
         let again = (request.partitions.len() == 1).then(|| request.clone());
-        match (read::fetch::fetch(&logs.local, request, deadline).await, again) {
+        match (read::fetch::fetch(&logs.local, &logs.local.answers, request, deadline).await, again) {
             (Err(error), Some(again)) if error.code == ErrorCode::NotLeader => request = again,
             (answer, _) => {
                 let (mut answer, charge) = answer?;
@@ -82,7 +105,7 @@ pub async fn fetch_with(
     }
     let until = capped(wait_until.max(Instant::now() + LEADER_WAIT));
     let mut call = ForwardedFetch { logs, request, uses_followers, wait_until, deadline };
-    retry(&logs.local.engine, until, &mut call).await
+    logs.local.retry(until, &mut call).await
 }
 
 /// A fetch that needs other brokers. Each attempt is a [`Round`].
@@ -177,8 +200,8 @@ impl<'a> Round<'a> {
                         .or_default()
                         .push(v1::FetchPartition { accepts_follower, ..wanted.clone() });
                 }
-                Route::NoLeader(error) => round.add_failure(wanted, Failure::NotDone(error)),
-                Route::Invalid(error) => round.add_failure(wanted, Failure::Rejected(error)),
+                Route::NoLeader(error) => round.add_failure(wanted, PeerError::NotDone(error)),
+                Route::Invalid(error) => round.add_failure(wanted, PeerError::Rejected(error)),
             }
         }
         round
@@ -254,19 +277,21 @@ impl<'a> Round<'a> {
             min_bytes: self.request.min_bytes,
             isolation_level: self.request.isolation_level,
             format: self.request.format,
+            with_redriven_jobs: self.request.with_redriven_jobs,
+            filter: String::new(),
             rack: self.logs.local.config.rack.clone().unwrap_or_default(),
         }
     }
 
     /// Returns whether the answer has data or an error.
-    fn add_answer(&mut self, leader: Option<BrokerId>, answer: Result<Answer, Failure>) -> bool {
+    fn add_answer(&mut self, leader: Option<BrokerId>, answer: Result<Answer, PeerError>) -> bool {
         match answer {
             Ok((response, charge)) => {
                 let (refused, data): (Vec<_>, Vec<_>) =
                     response.partitions.into_iter().partition(|data| data.error.is_some());
                 let has_content = !refused.is_empty() || !data.is_empty();
                 for data in refused {
-                    let failure = data.error.as_ref().map(ApiError::from_proto).map(Failure::of_error);
+                    let failure = data.error.as_ref().map(ApiError::from_proto).map(PeerError::of_error);
                     self.add_error(data.topic, data.partition, failure);
                 }
                 self.bytes += data.iter().map(size).sum::<usize>();
@@ -284,14 +309,14 @@ impl<'a> Round<'a> {
         }
     }
 
-    fn add_failure(&mut self, wanted: &v1::FetchPartition, failure: Failure) {
+    fn add_failure(&mut self, wanted: &v1::FetchPartition, failure: PeerError) {
         self.add_error(wanted.topic.clone(), wanted.partition, Some(failure));
     }
 
-    fn add_error(&mut self, topic: String, partition: i32, failure: Option<Failure>) {
+    fn add_error(&mut self, topic: String, partition: i32, failure: Option<PeerError>) {
         let Some(failure) = failure else { return };
         // A read can be repeated without harm.
-        self.has_temporary_error |= !matches!(failure, Failure::Rejected(_));
+        self.has_temporary_error |= !matches!(failure, PeerError::Rejected(_));
         self.errors.push((topic, partition, failure.into_error()));
     }
 
@@ -328,7 +353,7 @@ impl<'a> Round<'a> {
         partitions.extend(
             errors.map(|(topic, partition, error)| read::partition_error(topic, partition, 0, &error)),
         );
-        Ok((v1::FetchResponse { partitions }, total_charge))
+        Ok((v1::FetchResponse { partitions, is_filtered: false }, total_charge))
     }
 }
 
@@ -339,9 +364,11 @@ async fn ask(
     leader: Option<BrokerId>,
     request: v1::FetchRequest,
     until: Instant,
-) -> Result<Answer, Failure> {
+) -> Result<Answer, PeerError> {
     let Some(leader) = leader else {
-        return read::fetch::fetch(&logs.local, request, Some(until)).await.map_err(Failure::of_error);
+        return read::fetch::fetch(&logs.local, &logs.local.answers, request, Some(until))
+            .await
+            .map_err(PeerError::of_error);
     };
     // The first batch may be larger than the requested size.
     let most = FORWARDED_BYTES + logs.local.config.limits.max_inflated_bytes;

@@ -47,6 +47,7 @@ pub fn serve(
             }
             _ => Either::Left(fetch_stream::serve(
                 Arc::clone(&logs.local),
+                Arc::clone(&logs.local.answers),
                 stream::iter(first).chain(inbound).boxed(),
                 MAX_PARTITIONS,
             )),

@@ -1,28 +1,33 @@
 //! The FetchStream from a relay to one leader. The leader is this broker or another one, which is called on
 //! its internal port.
 
-use crate::ClusterLogs;
-use crate::read;
+use super::arrivals::{Arrivals, Event};
+use crate::read::fetch_stream::DEFAULT_CHUNK_BYTES;
+use crate::{ClusterLogs, read};
 use futures_util::stream::BoxStream;
-use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, TryFutureExt};
 use std::sync::Arc;
-use thalweg_core::BrokerId;
-use thalweg_core::metadata::limits::MAX_PARTITIONS;
-use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
+use std::time::Duration;
+use thalweg_proto::codec::{self, Codec};
 use thalweg_proto::v1::fetch_stream_request::Command;
 use thalweg_proto::{ApiError, v1};
+use thalweg_runtime::byte_budget::ByteBudget;
+use thalweg_runtime::stream_call;
+use thalweg_types::BrokerId;
+use thalweg_types::limits::MAX_PARTITIONS;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
+use tonic::codec::Codec as _;
 
 /// Commands that may wait until the leader takes them.
 const QUEUE: usize = 64;
 /// Free places in the queue that are reserved for the relay's own commands. If no more are free, the relay
 /// takes no commands from its client.
 pub const RESERVED: usize = 16;
-
-/// An event of a stream: the stream's number, and a message or the end of the stream.
-pub type Event = (u64, Result<v1::PartitionData, Option<Status>>);
+/// How long memory is reserved for the message of a leader whose credit had to wait.
+const RESERVATION_TIME: Duration = Duration::from_millis(50);
+/// The gRPC method.
+const PATH: &str = "/thalweg.v1.ConsumerService/FetchStream";
 
 /// The sending half of the stream to one leader.
 #[derive(Debug)]
@@ -37,43 +42,51 @@ pub struct LeaderStream {
     pub records: Option<i64>,
     /// Whether a command was lost. The leader then no longer does what the relay asked for.
     pub is_broken: bool,
+    /// The messages that the client has not taken yet.
+    pub arrivals: Arc<Arrivals>,
     commands: mpsc::Sender<v1::FetchStreamRequest>,
 }
 
 impl LeaderStream {
-    /// Opens a stream to the broker `to`, which may be this one. The caller must poll the returned events.
+    /// Opens a stream to the broker `to`, which may be this one. Each returned event has the stream's `number`.
     pub fn open(
         logs: &Arc<ClusterLogs>,
         to: BrokerId,
         number: u64,
         start: &v1::FetchStreamStart,
-    ) -> Result<(LeaderStream, BoxStream<'static, Event>), ApiError> {
+    ) -> Result<(LeaderStream, BoxStream<'static, (u64, Event)>), ApiError> {
         let (commands, queued) = mpsc::channel(QUEUE);
         let requests = ReceiverStream::new(queued);
-        let answers = if to == logs.local.config.node_id {
-            read::fetch_stream::serve(Arc::clone(&logs.local), requests.map(Ok).boxed(), MAX_PARTITIONS)
+        let budget = Arc::clone(&logs.local.answers);
+        let messages = if to == logs.local.config.node_id {
+            let local = Arc::clone(&logs.local);
+            read::fetch_stream::serve(local, Arc::clone(&budget), requests.map(Ok).boxed(), MAX_PARTITIONS)
         } else {
             let channel = logs.local.peers.stream(to)?;
             // The leader respects the requested chunk size, but a single batch may be larger.
             let most = logs.local.config.limits.max_inflated_bytes + logs.local.config.limits.max_chunk_bytes;
-            let mut client = ConsumerServiceClient::new(channel).max_decoding_message_size(most);
-            let opening = async move { client.fetch_stream(requests).await.map(tonic::Response::into_inner) };
-            opening.into_stream().try_flatten().boxed()
+            let requests = if start.offsets_only {
+                requests.boxed()
+            } else {
+                let chunk_bytes = start.max_chunk_bytes.map_or(DEFAULT_CHUNK_BYTES, |bytes| bytes as usize);
+                let budget = Arc::clone(&budget);
+                requests
+                    .then(move |request| hold_back_credit(request, Arc::clone(&budget), chunk_bytes))
+                    .boxed()
+            };
+            let encoder = Codec::<v1::FetchStreamRequest, v1::FetchStreamResponse>::default().encoder();
+            let encoded = stream_call::call(channel, PATH, encoder, requests, most).try_flatten_stream();
+            encoded.map(|message| message.and_then(codec::decode)).boxed()
         };
-        let messages = answers.filter_map(|answer| async move {
-            match answer {
-                Ok(message) => message.data.map(Ok),
-                Err(status) => Some(Err(Some(status))),
-            }
-        });
-        // An error ends the stream, so it is the last event.
-        let events = messages.chain(stream::once(async { Err(None) })).map(move |event| (number, event));
+        let (arrivals, events) = Arrivals::receive(messages, budget);
+        let events = events.map(move |event| (number, event));
         let mut leader_stream = LeaderStream {
             number,
             has_credit: false,
             credit_needed: 1,
             records: None,
             is_broken: false,
+            arrivals,
             commands,
         };
         leader_stream
@@ -116,4 +129,23 @@ impl LeaderStream {
             *left = left.saturating_sub(i64::try_from(records).unwrap_or(i64::MAX));
         }
     }
+}
+
+/// Lets a credit for another broker wait until this broker has spare room for the message.
+async fn hold_back_credit(
+    request: v1::FetchStreamRequest,
+    budget: Arc<ByteBudget>,
+    chunk_bytes: usize,
+) -> v1::FetchStreamRequest {
+    if matches!(request.command, Some(Command::Credit(_))) && !budget.has_spare_room() {
+        budget.spare_room().await;
+        // Otherwise all waiting credits would take the same room. The leader may have no records, so the
+        // reservation cannot last until its message.
+        let reserved = budget.charge(chunk_bytes);
+        tokio::spawn(async move {
+            tokio::time::sleep(RESERVATION_TIME).await;
+            drop(reserved);
+        });
+    }
+    request
 }

@@ -15,6 +15,8 @@
 //! call again, until the call's deadline. A write that may have been appended is sent again only if it is
 //! idempotent. Otherwise the client gets an error that says so.
 
+mod arrivals;
+pub mod by_key;
 pub mod fetch;
 pub mod fetch_stream;
 mod idempotent;

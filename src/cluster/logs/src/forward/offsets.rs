@@ -2,15 +2,15 @@
 
 use crate::local::LocalBroker;
 use crate::logs::{Deadlines, MAX_PARTITIONS};
-use crate::peers::failure::Failure;
+use crate::peers::failure::PeerError;
 use crate::read::list_offsets;
 use crate::retry::{Leader, PartitionRequest, is_forwarded, scatter};
 use futures_util::FutureExt;
 use std::sync::Arc;
-use thalweg_core::{Offset, Timestamp};
 use thalweg_proto::v1::admin_service_client::AdminServiceClient;
 use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::{Offset, Timestamp};
 use tokio::time::Instant;
 
 /// Serves ListOffsets. Retries temporary errors within the deadlines.
@@ -30,7 +30,7 @@ pub async fn list_offsets(
         async move {
             let response = match leader {
                 Leader::Local => {
-                    list_offsets::list_offsets(local, request).await.map_err(Failure::of_error)?
+                    list_offsets::list_offsets(local, request).await.map_err(PeerError::of_error)?
                 }
                 Leader::Remote(leader) => {
                     let call = |channel, request| async move {
@@ -64,7 +64,7 @@ pub async fn delete_records(
         async move {
             let response = match leader {
                 Leader::Local => {
-                    list_offsets::delete_records(local, request).await.map_err(Failure::of_error)?
+                    list_offsets::delete_records(local, request).await.map_err(PeerError::of_error)?
                 }
                 Leader::Remote(leader) => {
                     let call = |channel, request| async move {

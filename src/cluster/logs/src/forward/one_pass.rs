@@ -6,11 +6,11 @@ use crate::produce::request::ProduceOptions;
 use crate::produce::topic_settings;
 use crate::retry::Route;
 use bytes::Bytes;
-use thalweg_client::trace::TRACEPARENT;
-use thalweg_core::compression::Compression;
 use thalweg_proto::plain::PlainRequest;
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::{ApiError, v1};
+use thalweg_trace::TRACEPARENT;
+use thalweg_types::compression::Compression;
 
 /// The beginning of the headers that ask for a feature, such as a delay or a message id.
 const OWN_HEADERS: &str = "thalweg-";
@@ -23,11 +23,6 @@ pub struct Converted {
 }
 
 impl Converted {
-    /// For this number of plain records. Their answer always has positions, because it may be merged with others.
-    pub(super) fn with_positions(records: u32) -> Converted {
-        Converted { records, positions_optional: false }
-    }
-
     /// Makes the answer for the batch an answer for the plain records.
     pub fn adapt_answer(self, answer: &mut v1::ProduceResponse) {
         // With acks=none the answer has no offsets.

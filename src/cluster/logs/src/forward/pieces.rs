@@ -5,16 +5,16 @@ use crate::ClusterLogs;
 use crate::caller::Access;
 use crate::produce::admission::Validated;
 use crate::produce::fence::Writer;
-use crate::produce::records::{self, Target};
+use crate::produce::records::{self, PartitionChoice};
 use crate::produce::request::{ProduceOptions, has_no_answer};
 use crate::produce::{admission, delayed, topic_settings};
 use std::ops::Range;
-use thalweg_core::batch::HEADER_LEN;
-use thalweg_core::{ErrorCode, PartitionId};
 use thalweg_partition::append::check_batch;
 use thalweg_partition::topic_settings::TopicSettings;
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::batch::HEADER_LEN;
+use thalweg_types::{ErrorCode, PartitionId};
 use tokio::time::Instant;
 
 /// The most bytes that a batch needs for a record beside its key, value and headers.
@@ -70,7 +70,7 @@ pub async fn produce_to_one(
     let options = ProduceOptions::of(&request)?;
     let now = logs.local.engine.clock.now();
     for piece in &pieces {
-        let target = Target::Partition(PartitionId(0));
+        let target = PartitionChoice::Partition(PartitionId(0));
         for group in
             records::encode(&records[piece.clone()], target, &options, settings.compression, now).groups
         {

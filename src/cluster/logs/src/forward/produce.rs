@@ -1,25 +1,23 @@
 //! The unary Produce for partitions on any broker: forwards the records to their leaders.
 
-use super::idempotent::{self, is_idempotent};
+use super::idempotent::is_idempotent;
 use super::pieces::{oversized, produce_to_one};
 use super::route::leads_all;
 use super::split_request::{merge, split};
 use crate::ClusterLogs;
 use crate::caller::Access;
-use crate::peers::failure::{Failure, results_without_routing, without_routing};
+use crate::peers::failure::{PeerError, results_without_routing, without_routing};
 use crate::produce::admission::Validated;
 use crate::produce::fence::Writer;
 use crate::produce::records::has_message_ids;
-use crate::produce::request::{ProduceOptions, check_delays_level, has_no_answer};
+use crate::produce::request::{ProduceOptions, has_no_answer};
 use crate::produce::{admission, unary, weight};
 use crate::retry::{Leader, LeaderCall, PARTS_AT_ONCE, Route};
 use futures_util::{FutureExt, StreamExt, stream};
 use std::sync::atomic::Ordering;
-use thalweg_core::ErrorCode;
-use thalweg_partition::errors::unknown_topic;
-use thalweg_partition::message_ids;
 use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
 use tokio::time::Instant;
 
 /// Serves the call of a client whose right to write is checked.
@@ -29,6 +27,7 @@ pub async fn produce_as(
     request: v1::ProduceRequest,
     deadline: Option<Instant>,
 ) -> Result<v1::ProduceResponse, ApiError> {
+    admission::refuse_hidden_request(&request)?;
     if !has_no_answer(&request) && admission::needs_callers_rights(&logs.writes, &access, &request.topic) {
         admission::validate_request(&logs.writes, &access, &request).await?;
     }
@@ -47,9 +46,6 @@ pub async fn produce(
     // If this broker loses the leadership before the acks, it repeats an idempotent write at the next leader.
     let is_repeatable = request.partition.is_some() && is_idempotent(&request) && !has_no_answer(&request);
     let has_ids = has_message_ids(&request);
-    if has_ids {
-        message_ids::require_level(&logs.local.engine)?;
-    }
     // Records with ids take the way of forwarded ones, which is retried while a new leader loads its ids.
     let is_local = !has_ids && is_local(logs, &request);
     if is_local && !is_repeatable {
@@ -133,34 +129,19 @@ pub async fn send(
     mut request: v1::ProduceRequest,
     until: Instant,
 ) -> Result<v1::ProduceResponse, ApiError> {
-    if has_message_ids(&request) {
-        message_ids::require_level(&logs.local.engine)?;
-    }
-    if request.expected_offset.is_some() {
-        check_delays_level(&logs.local.engine)?;
-    }
     let partition = request.partition.unwrap_or(-1);
     request.routing = v1::Routing::LeaderOnly as i32;
     // The answer may be merged with those of other pieces and partitions, which needs its positions.
     request.positions_optional = false;
-    let converted = idempotent::encode(logs, &mut request)?;
     let call = LeaderCall {
         topic: &request.topic,
         topic_id: &request.topic_id,
         partition,
         is_idempotent: is_idempotent(&request),
-        if_invalid: Failure::Rejected,
+        if_invalid: PeerError::Rejected,
         until,
     };
-    let mut result =
-        logs.local.at_leader(call, |leader| send_once(logs, leader, request.clone(), until).boxed()).await;
-    // The client has sent plain records, and expects a response about those.
-    match (&mut result, converted) {
-        (Ok(answer), Some(converted)) => converted.adapt_answer(answer),
-        (Err(error), Some(converted)) => converted.adapt_error(error),
-        (_, None) => {}
-    }
-    result
+    logs.local.at_leader(call, |leader| send_once(logs, leader, request.clone(), until).boxed()).await
 }
 
 /// Makes one attempt of [`send`].
@@ -169,17 +150,17 @@ async fn send_once(
     leader: Leader,
     mut request: v1::ProduceRequest,
     until: Instant,
-) -> Result<v1::ProduceResponse, Failure> {
+) -> Result<v1::ProduceResponse, PeerError> {
     let engine = &logs.local.engine;
     if request.topic_id.is_empty() {
         // A leader that has not learned of a deletion yet would write to the deleted topic.
         let known = engine.known_topic(&request.topic);
-        let known = known.ok_or_else(|| Failure::Rejected(unknown_topic(&request.topic)))?;
+        let known = known.ok_or_else(|| PeerError::Rejected(engine.unknown_topic(&request.topic)))?;
         request.topic_id = known.id.0.to_vec().into();
     }
     let Leader::Remote(leader) = leader else {
         let writer = Writer::Client(Access::Unlimited);
-        return unary::produce(&logs.writes, request, writer, Some(until)).await.map_err(Failure::of_error);
+        return unary::produce(&logs.writes, request, writer, Some(until)).await.map_err(PeerError::of_error);
     };
     request.timeout_ms = remaining_ms(until);
     if engine.is_in_other_rack(leader) {

@@ -13,7 +13,6 @@ use super::local_stream::{LocalStream, Outbound, next_answer, wait_for_room};
 use super::pieces::produce_to_one;
 use super::produce::{is_local, needs_early_validation};
 use super::split_request::{Parts, merge, split};
-use crate::ClusterLogs;
 use crate::caller::Access;
 use crate::produce::admission::{self, Validated};
 use crate::produce::fence::Writer;
@@ -21,18 +20,18 @@ use crate::produce::request::{ProduceOptions, allows_any_broker, has_no_answer};
 use crate::produce::stream_commit::too_early;
 use crate::produce::{stream as own, weight};
 use crate::stream::{MessageStream, Stopping};
-use crate::trace;
+use crate::{ClusterLogs, trace};
 use futures_util::future::{BoxFuture, Either, FutureExt};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use opentelemetry::trace::{FutureExt as _, SpanContext};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use thalweg_client::trace::remote;
-use thalweg_core::ErrorCode;
 use thalweg_partition::errors;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_trace::remote;
+use thalweg_types::ErrorCode;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
@@ -372,6 +371,7 @@ impl Forwarding {
 
     fn parts(&self, produce: v1::ProduceRequest) -> Result<(Parts, Instant), ApiError> {
         self.access.check_produce(&produce)?;
+        admission::refuse_hidden_request(&produce)?;
         let until = Instant::now() + ProduceOptions::of(&produce)?.timeout;
         match (&produce.payload, produce.partition) {
             (Some(_), Some(_)) => Ok((Parts { requests: vec![produce], places: Vec::new() }, until)),

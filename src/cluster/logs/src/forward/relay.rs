@@ -17,27 +17,32 @@
 //! An offset belongs to one topic. If an assignment names the topic by its id, the assignment ends when that
 //! topic is deleted. Otherwise the assignment follows the topic's name: if the topic is deleted and created
 //! again, reading continues at the beginning of the new topic.
+//!
+//! With a filter, the relay removes records from each message before the client's credit counts it.
 
-use super::leader_stream::{Event, LeaderStream};
+use super::arrivals::Event;
+use super::leader_stream::LeaderStream;
 use super::route::{Nearest, follower_refused, nearest};
 use super::skip_notices::skipped_records;
 use crate::ClusterLogs;
-use crate::peers::failure::Failure;
+use crate::peers::failure::PeerError;
 use crate::read::credit::Credit;
 use crate::read::{decode, partition_error};
 use crate::retry::LeaderBackoff;
 use crate::retry::Route;
+use crate::selection::ReaderFilter;
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, SelectAll};
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::topic_changes::Skipped;
-use thalweg_core::{BrokerId, ErrorCode, MetadataVersion, Offset, PartitionId, TopicId};
 use thalweg_partition::errors::another_topic;
 use thalweg_proto::v1::fetch_stream_request::Command;
 use thalweg_proto::v1::partition_data::Data;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::topic_changes::Skipped;
+use thalweg_types::{BrokerId, ErrorCode, MetadataVersion, Offset, PartitionId, TopicId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -50,7 +55,21 @@ const REPLACED_LEADER_GRACE: Duration = Duration::from_secs(1);
 /// How long to wait for a deleted topic to be created again.
 const RECREATE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How often a filtered stream looks whether its reader is within its quota again.
+const QUOTA_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
 type Key = (String, i32);
+
+/// Where a partition is read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Place {
+    /// The topic that the offset belongs to.
+    pub topic: TopicId,
+    /// The next offset.
+    pub next: i64,
+    /// The leader epoch of the last records that were read.
+    pub epoch: Option<i32>,
+}
 
 /// Which deleted records are skipped if they were deleted before they were read. If they are not skipped, the
 /// partition gets an error.
@@ -71,7 +90,7 @@ pub struct Relay {
     skips: Skips,
     credit: Credit,
     leader_streams: BTreeMap<BrokerId, LeaderStream>,
-    events: SelectAll<BoxStream<'static, Event>>,
+    events: SelectAll<BoxStream<'static, (u64, Event)>>,
     assigned: HashMap<Key, Assigned>,
     by_number: HashMap<u64, Key>,
     // Partitions that wait for a leader.
@@ -80,11 +99,14 @@ pub struct Relay {
     versions: watch::Receiver<MetadataVersion>,
     // When to check for replaced leaders, after the metadata changed.
     check_leaders_at: Option<Instant>,
-    // Messages that wait for the client's credit, with the leader that sent them.
-    undelivered: VecDeque<(Option<BrokerId>, v1::PartitionData)>,
+    // The leader of each message that waits for the client's credit.
+    undelivered: VecDeque<BrokerId>,
     // Errors and notices about skipped records. They cost no credit.
     notices: VecDeque<v1::PartitionData>,
     next_number: u64,
+    filter: Option<ReaderFilter>,
+    // The message that the filter works on, with its leader.
+    filtering: Option<(BrokerId, BoxFuture<'static, v1::PartitionData>)>,
 }
 
 struct Assigned {
@@ -179,7 +201,14 @@ impl Relay {
             undelivered: VecDeque::new(),
             notices: VecDeque::new(),
             next_number: 0,
+            filter: None,
+            filtering: None,
         }
+    }
+
+    /// Sets the filter of a relay for plain records. A partition fails if the filter cannot decide yet.
+    pub fn set_filter(&mut self, filter: Option<ReaderFilter>) {
+        self.filter = filter;
     }
 
     /// How many partitions are assigned.
@@ -199,6 +228,33 @@ impl Relay {
 
     /// Starts to read these partitions. A partition that is already assigned continues at the new offset.
     pub fn assign(&mut self, partitions: Vec<v1::FetchStreamPartition>) {
+        self.add(partitions);
+        self.assign_to_leaders();
+    }
+
+    /// Where a partition is read, if it is assigned and its topic is known.
+    pub(crate) fn place(&self, topic: &str, partition: i32) -> Option<Place> {
+        let assigned = self.assigned.get(&(topic.to_owned(), partition))?;
+        Some(Place { topic: assigned.topic?, next: assigned.next, epoch: assigned.epoch })
+    }
+
+    /// Reads a partition from a place on. Unless it `is_bound` to that topic, the assignment follows the name.
+    pub(crate) fn resume(&mut self, topic: &str, partition: i32, place: Place, is_bound: bool) {
+        self.add(vec![v1::FetchStreamPartition {
+            topic: topic.to_owned(),
+            partition,
+            offset: place.next,
+            last_leader_epoch: place.epoch,
+            ..Default::default()
+        }]);
+        if let Some(assigned) = self.assigned.get_mut(&(topic.to_owned(), partition)) {
+            assigned.topic = Some(place.topic);
+            assigned.is_bound_to_topic = is_bound;
+        }
+        self.assign_to_leaders();
+    }
+
+    fn add(&mut self, partitions: Vec<v1::FetchStreamPartition>) {
         self.forget(partitions.iter().map(|wanted| (wanted.topic.clone(), wanted.partition)).collect());
         for wanted in partitions {
             let number = self.new_number();
@@ -212,7 +268,6 @@ impl Relay {
                 self.without_leader.push(key);
             }
         }
-        self.assign_to_leaders();
     }
 
     /// Stops reading partitions. Partitions that are not assigned are ignored.
@@ -271,10 +326,18 @@ impl Relay {
             if let Some(notice) = self.notices.pop_front() {
                 return notice;
             }
-            if self.credit.is_left()
-                && let Some((from, data)) = self.undelivered.pop_front()
-            {
+            if let Some((from, filtering)) = &mut self.filtering {
+                let (from, data) = (*from, filtering.await);
+                self.filtering = None;
                 if let Some(data) = self.deliver(from, data) {
+                    return data;
+                }
+                continue;
+            }
+            if self.credit.is_left()
+                && let Some(from) = self.undelivered.pop_front()
+            {
+                if let Some(data) = self.take(from) {
                     return data;
                 }
                 continue;
@@ -308,9 +371,27 @@ impl Relay {
         }
     }
 
-    /// Returns the message if its partition is still assigned, and allows the leader that sent it to send
-    /// another one.
-    fn deliver(&mut self, from: Option<BrokerId>, mut data: v1::PartitionData) -> Option<v1::PartitionData> {
+    /// Takes the oldest message of a leader, and delivers it or gives it to the filter.
+    fn take(&mut self, from: BrokerId) -> Option<v1::PartitionData> {
+        let data = self.leader_streams.get(&from)?.arrivals.take()?;
+        match &self.filter {
+            Some(filter) if self.by_number.contains_key(&data.tag) => {
+                self.filtering = Some((from, Box::pin(filtered(filter.clone(), data))));
+                None
+            }
+            _ => self.deliver(from, data),
+        }
+    }
+
+    /// Returns a message if its partition is still assigned, and allows its leader to send another one.
+    fn deliver(&mut self, from: BrokerId, mut data: v1::PartitionData) -> Option<v1::PartitionData> {
+        // Only the filter's errors come this way.
+        if let Some(error) = data.error.as_ref().map(ApiError::from_proto)
+            && let Some(key) = self.by_number.get(&data.tag).cloned()
+        {
+            self.unassign_at_leaders([&key]);
+            self.reject(key, &error);
+        }
         let wanted = self.by_number.get(&data.tag).and_then(|key| self.assigned.get_mut(key));
         let all_have_leaders = self.without_leader.is_empty();
         let wanted = wanted.map(|assigned| {
@@ -326,54 +407,58 @@ impl Relay {
             let (bytes, records) = weight(&data);
             self.credit.spend(bytes, || records);
         }
-        let credit = self.credit;
-        if credit.is_left()
-            && let Some(leader_stream) = from.and_then(|from| self.leader_streams.get_mut(&from))
+        let records = self.records_for_leaders();
+        if self.credit.is_left()
+            && let Some(leader_stream) = self.leader_streams.get_mut(&from)
         {
-            leader_stream.grant(credit.records());
+            leader_stream.grant(records);
         }
         wanted.map(|()| data)
+    }
+
+    /// How many records a leader may send. With a filter, nobody knows how many of them the client will get.
+    fn records_for_leaders(&self) -> Option<i64> {
+        self.credit.records().filter(|_| self.filter.is_none())
     }
 
     fn grant_all(&mut self) {
         if !self.credit.is_left() {
             return;
         }
-        let records = self.credit.records();
+        let records = self.records_for_leaders();
         // If a leader's message is still undelivered, the leader gets new credit when the client takes that
         // message.
-        let busy: Vec<_> = self.undelivered.iter().filter_map(|(from, _)| *from).collect();
         for (at, leader_stream) in &mut self.leader_streams {
-            if !busy.contains(at) {
+            if !self.undelivered.contains(at) {
                 leader_stream.grant(records);
             }
         }
     }
 
-    fn handle_event(&mut self, number: u64, event: Result<v1::PartitionData, Option<tonic::Status>>) {
+    fn handle_event(&mut self, number: u64, event: Event) {
         let from = self
             .leader_streams
             .iter()
             .find(|(_, leader_stream)| leader_stream.number == number)
             .map(|(at, _)| *at);
         let Some(from) = from else { return };
-        let data = match event {
-            Ok(data) => data,
-            Err(status) => {
+        match event {
+            Event::Data { bytes, records } => {
+                if let Some(leader_stream) = self.leader_streams.get_mut(&from) {
+                    leader_stream.received(bytes, records);
+                }
+                self.undelivered.push_back(from);
+            }
+            Event::Error(data) => self.handle_error(*data),
+            Event::Reclaimed => {
+                self.close_stream(from).into_iter().for_each(|key| self.look_up_again(key));
+                self.assign_to_leaders();
+            }
+            Event::Ended(status) => {
                 tracing::debug!(leader = %from, ?status, "a relayed stream ended");
                 self.drop_stream(from);
-                return;
             }
-        };
-        if data.error.is_some() {
-            self.handle_error(data);
-            return;
         }
-        if let Some(leader_stream) = self.leader_streams.get_mut(&from) {
-            let (bytes, records) = weight(&data);
-            leader_stream.received(bytes, records);
-        }
-        self.undelivered.push_back((Some(from), data));
     }
 
     fn handle_error(&mut self, mut data: v1::PartitionData) {
@@ -385,7 +470,7 @@ impl Relay {
             return;
         }
         let moved =
-            error.map(Failure::of_error).is_some_and(|failure| matches!(failure, Failure::NotDone(_)));
+            error.map(PeerError::of_error).is_some_and(|failure| matches!(failure, PeerError::NotDone(_)));
         // Only the leader's errors count.
         if moved || self.assigned.get(&key).is_some_and(|assigned| assigned.is_at_follower) {
             self.release(key);
@@ -487,7 +572,13 @@ impl Relay {
     }
 
     fn drop_stream(&mut self, leader: BrokerId) {
+        self.close_stream(leader).into_iter().for_each(|key| self.release(key));
+    }
+
+    /// Forgets the stream to a leader and its messages. Returns its partitions.
+    fn close_stream(&mut self, leader: BrokerId) -> Vec<Key> {
         self.leader_streams.remove(&leader);
+        self.undelivered.retain(|from| *from != leader);
         let mut lost: Vec<_> = self
             .assigned
             .iter()
@@ -496,7 +587,7 @@ impl Relay {
             .collect();
         // Sort, so that the order does not depend on the hash map.
         lost.sort_unstable();
-        lost.into_iter().for_each(|key| self.release(key));
+        lost
     }
 
     /// Assigns each partition without a leader to its current leader.
@@ -588,6 +679,20 @@ impl Relay {
     fn new_number(&mut self) -> u64 {
         self.next_number += 1;
         self.next_number
+    }
+}
+
+/// Removes the records that the reader does not want. The message becomes an error if that is not known yet.
+async fn filtered(filter: ReaderFilter, mut data: v1::PartitionData) -> v1::PartitionData {
+    // A port slows down only the messages that it sends.
+    while filter.access().is_over_read_quota() {
+        tokio::time::sleep(QUOTA_CHECK_INTERVAL).await;
+    }
+    let Some(Data::Records(set)) = &mut data.data else { return data };
+    let selected = filter.select(&data.topic, &mut set.records).await;
+    match selected {
+        Ok(()) => data,
+        Err(error) => partition_error(data.topic, data.partition, data.tag, &error),
     }
 }
 

@@ -2,8 +2,8 @@
 
 use crate::ClusterLogs;
 use crate::read::nearby::follower_in;
-use thalweg_core::{BrokerId, PartitionId};
 use thalweg_partition::replicas::Lookup;
+use thalweg_types::{BrokerId, PartitionId};
 
 /// Whether this broker leads all partitions of a topic. `false` if the topic does not exist.
 pub fn leads_all(logs: &ClusterLogs, topic: &str) -> bool {

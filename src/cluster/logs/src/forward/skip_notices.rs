@@ -2,8 +2,8 @@
 //! the next records or error of the partition, because older clients do not know a message that has neither.
 
 use std::collections::HashMap;
-use thalweg_core::topic_changes::Skipped;
 use thalweg_proto::v1;
+use thalweg_types::topic_changes::Skipped;
 
 /// The notice for the client.
 pub fn skipped_records(topic: &str, partition: i32, skipped: Skipped) -> v1::SkippedRecords {

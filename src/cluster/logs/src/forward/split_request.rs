@@ -4,8 +4,8 @@ use crate::ClusterLogs;
 use crate::produce::records::partition_of;
 use crate::produce::{partial, target};
 use std::collections::HashMap;
-use thalweg_core::{Offset, PartitionId};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::{Offset, PartitionId};
 
 /// A request, split by partition.
 #[derive(Debug)]
@@ -99,7 +99,7 @@ pub fn merge(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::ErrorCode;
+    use thalweg_types::ErrorCode;
 
     fn request(keys: &[u8]) -> v1::ProduceRequest {
         let record = |key: &u8| v1::Record { key: Some(vec![*key].into()), ..Default::default() };

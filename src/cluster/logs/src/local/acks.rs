@@ -1,9 +1,9 @@
 //! Waits for the acknowledgement of a write, for records and for the markers of transactions.
 
-use thalweg_core::ErrorCode;
 use thalweg_partition::append::{Acks, Progress, Write};
 use thalweg_partition::{Engine, errors};
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
 use tokio::time::Instant;
 
 /// Waits until the write has reached what `acks` ask for, or never will.
@@ -20,7 +20,7 @@ pub async fn wait_for_acks(write: &Write, acks: Acks) {
 }
 
 /// Waits until all in-sync replicas have a write.
-pub async fn acknowledged(engine: &Engine, write: &Write, until: Instant) -> Result<(), ApiError> {
+pub(crate) async fn acknowledged(engine: &Engine, write: &Write, until: Instant) -> Result<(), ApiError> {
     let unsettled = tokio::select! {
         () = wait_for_acks(write, Acks::All) => timed_out,
         () = tokio::time::sleep_until(until) => timed_out,

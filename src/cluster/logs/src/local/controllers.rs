@@ -3,16 +3,15 @@
 use crate::CallFuture;
 use std::ops::Range;
 use std::time::Duration;
-use thalweg_core::metadata::backup::BackupChange;
-use thalweg_core::metadata::mirror::MirrorCommand;
-use thalweg_core::{BrokerId, MetadataVersion};
+use thalweg_metadata::backup::BackupChange;
+use thalweg_metadata::mirror::MirrorCommand;
 use thalweg_proto::v1;
+use thalweg_types::{BrokerId, MetadataVersion};
 
 /// A broker's calls to the controllers. `within` is the timeout of a call.
 pub trait ControllerCalls: Send + Sync {
     /// The metadata version at some time after this call began, confirmed by a majority of the controllers.
-    /// `None` if the controllers are too old to tell.
-    fn current_version(&self) -> CallFuture<'_, Option<MetadataVersion>>;
+    fn current_version(&self) -> CallFuture<'_, MetadataVersion>;
 
     /// Whether the controllers have answered the last heartbeat, and count this broker as alive.
     fn is_confirmed(&self) -> bool;

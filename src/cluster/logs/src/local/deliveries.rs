@@ -9,10 +9,10 @@ use imbl::OrdMap;
 use std::iter::Sum;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use thalweg_core::TopicId;
-use thalweg_core::batch::BatchIter;
-use thalweg_core::metadata::MetadataImage;
+use thalweg_metadata::MetadataImage;
 use thalweg_proto::v1;
+use thalweg_types::TopicId;
+use thalweg_types::batch::BatchIter;
 
 /// Deleted topics are forgotten whenever the number of topics reaches a multiple of this.
 const PRUNE_EVERY: usize = 256;

@@ -4,12 +4,11 @@
 use super::LocalBroker;
 use crate::CallFuture;
 use std::time::Duration;
-use thalweg_core::ErrorCode;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::backup::RestoreScope;
-use thalweg_core::metadata::shards::DELAYED_TOPIC;
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::backup::RestoreScope;
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
+use thalweg_types::internal_topics::{DELAYED_TOPIC, OFFSETS_TOPIC};
 
 /// How long a client's request waits for the controllers.
 const CONTROLLER_WAIT: Duration = Duration::from_secs(1);

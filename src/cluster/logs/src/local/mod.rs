@@ -4,10 +4,12 @@ pub mod acks;
 mod controllers;
 pub mod deliveries;
 mod internal_topics;
+pub mod partitions;
 pub mod session_memory;
 mod set_aside;
 
 pub use controllers::{ControllerCalls, InternalTopic};
+pub use partitions::LocalPartitions;
 
 use crate::config::LogsConfig;
 use crate::peers::Peers;
@@ -17,13 +19,13 @@ use session_memory::SessionMemory;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use thalweg_core::metadata::limits::FIRST_DISTINCT_PRODUCER_ID;
-use thalweg_core::{ErrorCode, LeaderEpoch, MetadataVersion, ProducerId};
 use thalweg_partition::replicas::Partition;
 use thalweg_partition::tier::TierContext;
 use thalweg_partition::{Engine, errors};
 use thalweg_proto::ApiError;
 use thalweg_runtime::byte_budget::{ByteBudget, Charge};
+use thalweg_types::limits::FIRST_DISTINCT_PRODUCER_ID;
+use thalweg_types::{ErrorCode, LeaderEpoch, MetadataVersion, ProducerId};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -41,16 +43,22 @@ pub type RefusalListener = Box<dyn Fn(&ApiError) + Send + Sync>;
 pub struct LocalBroker {
     /// The broker's configuration.
     pub config: Arc<LogsConfig>,
-    /// The partition engine: the replicas on this broker and their logs.
+    /// The values that every feature of this broker needs.
+    pub context: BrokerContext,
+    /// The replicas on this broker.
+    pub partitions: LocalPartitions,
+    /// The partition engine. Only for the broker itself: features use `context` and `partitions`.
     pub engine: Arc<Engine>,
     /// The link to the controllers.
     pub controller: Arc<dyn ControllerCalls>,
     /// The connections to the other brokers.
     pub peers: Peers,
-    /// Commits what partitions have in the object store.
+    /// Commits what partitions have in the object store. Only for the broker itself.
     pub tier: Arc<TierContext>,
-    /// Limits the bytes of unary answers to Fetch, Poll and calls about groups.
+    /// Limits the bytes of all responses to clients.
     pub answers: Arc<ByteBudget>,
+    /// Limits the bytes of reads for coordinators and other brokers, so that clients cannot hold them up.
+    pub answers_internal: Arc<ByteBudget>,
     /// Limits the buffers of all reads from the disks.
     pub disk_reads: Arc<ByteBudget>,
     /// The memory of the fetch sessions of Kafka's clients, and of the watched partitions of polling members.
@@ -77,8 +85,22 @@ impl LocalBroker {
     ) -> LocalBroker {
         let limits = config.limits;
         let answers = ByteBudget::new(limits.fetch_answers_bytes);
+        let config = Arc::new(config);
+        let tier = Arc::new(tier);
+        let context = BrokerContext {
+            me: engine.me,
+            config: Arc::clone(&config),
+            metadata: Arc::clone(&engine.metadata),
+            clock: Arc::clone(&engine.clock),
+            answers: Arc::clone(&answers),
+            problems: Arc::clone(&engine.problems),
+            shutdown: engine.shutdown.clone(),
+            tracing: engine.replicas.tracing().clone(),
+        };
         LocalBroker {
-            config: Arc::new(config),
+            config,
+            context,
+            partitions: LocalPartitions::new(Arc::clone(&engine), Arc::clone(&tier)),
             peers: Peers::new(
                 Arc::clone(&engine.connections),
                 Arc::clone(&engine.metadata),
@@ -86,8 +108,9 @@ impl LocalBroker {
             ),
             engine,
             controller,
-            tier: Arc::new(tier),
+            tier,
             answers,
+            answers_internal: ByteBudget::new(limits.fetch_answers_bytes),
             disk_reads: ByteBudget::new(limits.disk_reads_bytes),
             session_memory: SessionMemory::new(limits.fetch_sessions_bytes),
             in_flight: ByteBudget::new(limits.in_flight_bytes),
@@ -110,23 +133,11 @@ impl LocalBroker {
         }
     }
 
-    /// The values that every feature of this broker needs.
-    pub fn context(&self) -> BrokerContext {
-        BrokerContext {
-            config: Arc::clone(&self.config),
-            metadata: Arc::clone(&self.engine.metadata),
-            clock: Arc::clone(&self.engine.clock),
-            answers: Arc::clone(&self.answers),
-            shutdown: self.engine.shutdown.clone(),
-            tracing: self.engine.replicas.tracing().clone(),
-        }
-    }
-
     /// A producer id that nobody uses. The ids come from blocks that the controllers allocate.
     pub fn new_producer_id(&self, within: Duration) -> CallFuture<'_, ProducerId> {
         Box::pin(async move {
             let mut unused = self.producer_ids.lock().await;
-            // A block from before the ids began at a random number can have those of mirrored producers (ADR 46).
+            // A block from before the ids began at a random number can have those of mirrored producers.
             let has_skipped = self.engine.metadata.image().next_producer_id() >= FIRST_DISTINCT_PRODUCER_ID;
             if unused.is_empty() || (has_skipped && unused.start < FIRST_DISTINCT_PRODUCER_ID) {
                 *unused = self.controller.allocate_producer_ids(self.config.node_id, within).await?;
@@ -153,15 +164,11 @@ impl LocalBroker {
     /// Returns `false` if that cannot be confirmed. Takes at most two seconds, whatever the controllers do.
     pub async fn wait_for_current_metadata(&self) -> bool {
         match self.controller.current_version().await {
-            Ok(Some(version)) => {
+            Ok(version) => {
                 let mut versions = self.engine.metadata.watch();
                 let here = versions.wait_for(|here| *here >= version);
                 matches!(tokio::time::timeout(METADATA_TIMEOUT, here).await, Ok(Ok(_)))
             }
-            // The controllers have an older version that does not answer this question, as during an upgrade.
-            // Answered heartbeats prove less. But without this fallback, no reader would ever learn that its
-            // offset is beyond the end.
-            Ok(None) => self.controller.is_confirmed(),
             Err(error) => {
                 tracing::debug!(%error, "the controllers do not confirm the metadata");
                 false

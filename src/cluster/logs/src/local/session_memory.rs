@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use thalweg_core::access::Principal;
 use thalweg_runtime::byte_budget::{ByteBudget, Charge};
+use thalweg_types::access::Principal;
 
 /// One caller may use 1 / `CALLER_PART` of the memory.
 const CALLER_PART: usize = 4;

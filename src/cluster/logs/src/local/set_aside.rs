@@ -4,8 +4,8 @@ use super::LocalBroker;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::topic_changes::{KnownTopic, SetAsideTopics};
-use thalweg_core::{MetadataVersion, TopicId};
+use thalweg_types::topic_changes::{KnownTopic, SetAsideTopics};
+use thalweg_types::{MetadataVersion, TopicId};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 

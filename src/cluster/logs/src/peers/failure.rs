@@ -1,14 +1,14 @@
 //! Why a forwarded call failed, and whether the caller may send it again.
 
-use thalweg_client::controllers::was_not_sent;
-use thalweg_core::{BrokerId, ErrorCode};
 use thalweg_partition::errors::leader_unreachable;
+use thalweg_proto::calls::was_not_sent;
 use thalweg_proto::{ApiError, Detail, v1};
+use thalweg_types::{BrokerId, ErrorCode};
 use tonic::{Code, Status};
 
 /// Why a forwarded call returned no answer.
 #[derive(Debug, Clone)]
-pub enum Failure {
+pub enum PeerError {
     /// The broker did nothing. The caller may look up the leader again and retry.
     NotDone(ApiError),
     /// The leader rejected the call. Pass this error to the client.
@@ -17,19 +17,19 @@ pub enum Failure {
     Unknown(ApiError),
 }
 
-impl Failure {
+impl PeerError {
     /// Interprets a gRPC status that broker `id` returned.
-    pub fn of(id: BrokerId, status: &Status) -> Failure {
+    pub fn of(id: BrokerId, status: &Status) -> PeerError {
         match ApiError::from_status(status) {
-            Some(error) if can_retry(&error) => Failure::NotDone(error),
-            Some(error) if error.code == ErrorCode::ShuttingDown => Failure::Unknown(error),
-            Some(error) => Failure::Rejected(error),
-            None if was_not_sent(status) => Failure::NotDone(leader_unreachable(id, status.message())),
-            None if status.code() == Code::DeadlineExceeded => Failure::Unknown(ApiError::new(
+            Some(error) if can_retry(&error) => PeerError::NotDone(error),
+            Some(error) if error.code == ErrorCode::ShuttingDown => PeerError::Unknown(error),
+            Some(error) => PeerError::Rejected(error),
+            None if was_not_sent(status) => PeerError::NotDone(leader_unreachable(id, status.message())),
+            None if status.code() == Code::DeadlineExceeded => PeerError::Unknown(ApiError::new(
                 ErrorCode::RequestTimedOut,
                 format!("broker {id}, the leader, did not answer in time"),
             )),
-            None => Failure::Unknown(ApiError::new(
+            None => PeerError::Unknown(ApiError::new(
                 ErrorCode::RequestTimedOut,
                 format!("the connection to broker {id}, the leader, broke: {}", status.message()),
             )),
@@ -37,15 +37,15 @@ impl Failure {
     }
 
     /// Interprets an error that is a field of an answer.
-    pub fn of_error(error: ApiError) -> Failure {
-        if can_retry(&error) { Failure::NotDone(error) } else { Failure::Rejected(error) }
+    pub fn of_error(error: ApiError) -> PeerError {
+        if can_retry(&error) { PeerError::NotDone(error) } else { PeerError::Rejected(error) }
     }
 
     /// The error for the client.
     pub fn into_error(self) -> ApiError {
         match self {
-            Failure::NotDone(error) => without_routing(error),
-            Failure::Rejected(error) | Failure::Unknown(error) => error,
+            PeerError::NotDone(error) => without_routing(error),
+            PeerError::Rejected(error) | PeerError::Unknown(error) => error,
         }
     }
 }
@@ -96,19 +96,19 @@ pub fn can_retry(error: &ApiError) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::LeaderEpoch;
+    use thalweg_types::LeaderEpoch;
 
     #[test]
     fn only_errors_from_before_the_append_allow_a_retry() {
         let detail = Detail::NotLeader { leader: BrokerId(2), endpoint: "x:1".into(), epoch: LeaderEpoch(3) };
         let before = ApiError::new(ErrorCode::NotLeader, "broker 2 leads").with_detail(detail);
-        assert!(matches!(Failure::of(BrokerId(1), &before.to_status()), Failure::NotDone(_)));
+        assert!(matches!(PeerError::of(BrokerId(1), &before.to_status()), PeerError::NotDone(_)));
         let after = ApiError::new(ErrorCode::NotLeader, "the leader changed before the ack");
-        assert!(matches!(Failure::of(BrokerId(1), &after.to_status()), Failure::Rejected(_)));
+        assert!(matches!(PeerError::of(BrokerId(1), &after.to_status()), PeerError::Rejected(_)));
         let stopping = ApiError::new(ErrorCode::ShuttingDown, "bye");
-        assert!(matches!(Failure::of(BrokerId(1), &stopping.to_status()), Failure::Unknown(_)));
-        assert!(matches!(Failure::of(BrokerId(1), &Status::unavailable("broke")), Failure::Unknown(_)));
+        assert!(matches!(PeerError::of(BrokerId(1), &stopping.to_status()), PeerError::Unknown(_)));
+        assert!(matches!(PeerError::of(BrokerId(1), &Status::unavailable("broke")), PeerError::Unknown(_)));
         let full = ApiError::new(ErrorCode::StorageError, "full");
-        assert!(matches!(Failure::of_error(full), Failure::Rejected(_)));
+        assert!(matches!(PeerError::of_error(full), PeerError::Rejected(_)));
     }
 }

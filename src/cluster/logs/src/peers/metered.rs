@@ -8,13 +8,16 @@ use http::{Request, Response};
 use http_body::Frame;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use thalweg_client::trace::inject;
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
 use thalweg_runtime::byte_budget::ByteBudget;
+use thalweg_trace::inject;
+use thalweg_types::ErrorCode;
 use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::transport::Channel;
+
+/// Answers up to this size in bytes are always accepted. So readers cannot make a forwarded write fail.
+const ALWAYS_ALLOWED: usize = 16 * 1024;
 
 /// A connection whose answers count against a byte budget until they are decoded.
 #[derive(Debug, Clone)]
@@ -47,7 +50,7 @@ impl Service<Request<Body>> for MeteredChannel {
         Box::pin(async move {
             let count = move |frame: Frame<Bytes>| {
                 if let Some(data) = frame.data_ref() {
-                    if !charge.budget().has_room() {
+                    if charge.bytes() + data.len() > ALWAYS_ALLOWED && !charge.budget().has_room() {
                         charge.budget().refuse();
                         let message = "the memory limit for answers is reached; retry after a pause";
                         return Err(ApiError::new(ErrorCode::Throttled, message).to_status());

@@ -6,15 +6,15 @@ mod metered;
 
 pub use metered::MeteredChannel;
 
-use failure::Failure;
+use failure::PeerError;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_client::controllers::MetadataStore;
-use thalweg_core::{BrokerId, ErrorCode};
+use thalweg_controller_client::MetadataStore;
 use thalweg_partition::connections::{Connections, Purpose};
 use thalweg_proto::ApiError;
 use thalweg_runtime::byte_budget::ByteBudget;
+use thalweg_types::{BrokerId, ErrorCode};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tonic::transport::Channel;
@@ -68,7 +68,7 @@ impl Peers {
         until: Instant,
         request: Q,
         make: impl FnOnce(MeteredChannel, Request<Q>) -> F,
-    ) -> Result<A, Failure>
+    ) -> Result<A, PeerError>
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
@@ -82,7 +82,7 @@ impl Peers {
         until: Instant,
         request: Q,
         make: impl FnOnce(MeteredChannel, Request<Q>) -> F,
-    ) -> Result<A, Failure>
+    ) -> Result<A, PeerError>
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
@@ -96,23 +96,23 @@ impl Peers {
         until: Instant,
         request: Q,
         make: impl FnOnce(MeteredChannel, Request<Q>) -> F,
-    ) -> Result<A, Failure>
+    ) -> Result<A, PeerError>
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
         let Ok(Ok(_permit)) = tokio::time::timeout_at(until, limit.acquire()).await else {
             let message = "the limit of forwarded calls is reached; retry after a pause";
-            return Err(Failure::Rejected(ApiError::new(ErrorCode::Throttled, message)));
+            return Err(PeerError::Rejected(ApiError::new(ErrorCode::Throttled, message)));
         };
         let channel =
-            self.connections.channel(&self.metadata, id, Purpose::Calls).map_err(Failure::NotDone)?;
+            self.connections.channel(&self.metadata, id, Purpose::Calls).map_err(PeerError::NotDone)?;
         let mut request = Request::new(request);
         request.set_timeout(until.saturating_duration_since(Instant::now()));
         let calling = make(MeteredChannel::new(channel, Arc::clone(&self.answers)), request);
         match tokio::time::timeout_at(until + ANSWER_MARGIN, calling).await {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
-            Ok(Err(status)) => Err(Failure::of(id, &status)),
-            Err(_) => Err(Failure::Unknown(ApiError::new(
+            Ok(Err(status)) => Err(PeerError::of(id, &status)),
+            Err(_) => Err(PeerError::Unknown(ApiError::new(
                 ErrorCode::RequestTimedOut,
                 format!("broker {id}, the leader, did not answer in time"),
             ))),

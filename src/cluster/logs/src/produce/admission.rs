@@ -26,10 +26,6 @@ use crate::transaction::Transaction;
 use bytes::Bytes;
 use opentelemetry::trace::SpanContext;
 use std::sync::Arc;
-use thalweg_core::access::{Operation, Resource, Verdict};
-use thalweg_core::batch::{Limits, ValidBatch};
-use thalweg_core::transaction::BatchToWrite;
-use thalweg_core::{ErrorCode, Moment, Offset, Timestamp};
 use thalweg_partition::append::{
     Acks, AppendOptions, BatchToAppend, SequenceRules, Write, append_batch, append_valid,
 };
@@ -38,6 +34,10 @@ use thalweg_partition::trace::AppendSpan;
 use thalweg_partition::{Engine, errors};
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::{Operation, Resource, Verdict};
+use thalweg_types::batch::{BatchHeader, Limits, ValidBatch};
+use thalweg_types::transaction::BatchToWrite;
+use thalweg_types::{ErrorCode, Moment, Offset, Timestamp};
 use tokio::time::Instant;
 
 /// The proof that a write has passed schema validation, or needs none.
@@ -135,7 +135,25 @@ pub fn authorize_batch(
         None => access.check_write(batch.topic, || producer_of_batch(&batch.bytes))?,
     }
     refuse_internal(&writes.local.engine.metadata, batch.topic)?;
+    refuse_hidden_batch(&batch.bytes, "records")?;
     Ok(Authorized(()))
+}
+
+/// Refuses a request with a batch for one queue, which other readers would never get. Only a redrive writes such
+/// batches, with unary calls. A leader cannot tell those from a client's forwarded calls, so the broker that the
+/// client has called checks this.
+pub fn refuse_hidden_request(request: &v1::ProduceRequest) -> Result<(), ApiError> {
+    match &request.payload {
+        Some(Payload::RecordBatch(batch)) => refuse_hidden_batch(batch, "record_batch"),
+        _ => Ok(()),
+    }
+}
+
+fn refuse_hidden_batch(batch: &[u8], field: &str) -> Result<(), ApiError> {
+    if BatchHeader::parse(batch).is_ok_and(|header| header.attributes.has_queue_bit()) {
+        return Err(ApiError::invalid(field, "bit 14 of a batch's attributes is reserved for redriven jobs"));
+    }
+    Ok(())
 }
 
 /// Adds partitions to a transaction that has its own epoch, and appends the markers of the previous one. Keep

@@ -2,16 +2,16 @@
 
 use super::admission::{self, Admitted, Refusal, Validated};
 use super::fence::Writer;
-use super::records::{self, Encoded, Target};
-use super::request::{ProduceOptions, check_delays_level};
+use super::records::{self, Encoded, PartitionChoice};
+use super::request::ProduceOptions;
 use super::{AppendedRequest, Part, Writes, target, topic_settings, transactional};
 use crate::transaction::Transaction;
 use opentelemetry::trace::SpanContext;
 use std::sync::Arc;
-use thalweg_core::{ErrorCode, Offset, PartitionId};
 use thalweg_partition::replicas::Partition;
 use thalweg_partition::transaction::must_join;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::{ErrorCode, Offset, PartitionId};
 
 /// A request that has passed schema validation.
 #[derive(Debug)]
@@ -77,9 +77,6 @@ impl Appender {
         if request.delay.is_some() {
             return Err(ApiError::invalid("delay", "only clients can delay records").into());
         }
-        if request.expected_offset.is_some() {
-            check_delays_level(&writes.local.engine)?;
-        }
         let topic = RequestedTopic { name: &request.topic, id: &request.topic_id };
         if !joined
             && let Some(transaction) = transactional::transaction_of(&request)
@@ -126,16 +123,16 @@ impl Appender {
         admitted: Admitted<'_>,
     ) -> Result<AppendedRequest, Refusal> {
         let target = match partition {
-            Some(partition) => Target::Partition(PartitionId(partition)),
+            Some(partition) => PartitionChoice::Partition(PartitionId(partition)),
             None => target(&writes.local.engine, topic.name)?,
         };
         // Every partition has the topic's codec in its settings. A partition that this broker does not lead
         // is refused further down.
         let codec = match target {
-            Target::Partition(PartitionId(partition)) => {
+            PartitionChoice::Partition(PartitionId(partition)) => {
                 self.partition(writes, topic, partition)?.role().settings.compression
             }
-            Target::ByKey { .. } => topic_settings(&writes.local.engine.metadata, topic.name)
+            PartitionChoice::ByKey { .. } => topic_settings(&writes.local.engine.metadata, topic.name)
                 .and_then(|settings| settings.compression),
         };
         let Encoded { groups, places } = records::encode(records, target, options, codec, admitted.now());

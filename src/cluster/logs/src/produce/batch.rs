@@ -5,11 +5,11 @@ use super::admission::{self, Admitted, Validated};
 use super::request::Acks;
 use crate::caller::Access;
 use futures_util::future::join_all;
-use thalweg_core::batch::BatchHeader;
-use thalweg_core::transaction::BatchToWrite;
 use thalweg_partition::append::{SequenceRules, Write};
 use thalweg_proto::ApiError;
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::batch::BatchHeader;
+use thalweg_types::transaction::BatchToWrite;
 
 /// The result for one batch. Keep the charge until the write is acknowledged.
 pub type BatchResult = Result<(Write, Charge), ApiError>;

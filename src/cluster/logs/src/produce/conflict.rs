@@ -7,13 +7,13 @@
 use super::Writes;
 use crate::local::acks::{acknowledged, timed_out};
 use std::sync::Arc;
-use thalweg_core::{ErrorCode, Offset};
 use thalweg_partition::append::{Found, Write};
 use thalweg_partition::read::is_local;
 use thalweg_partition::replicas::{Partition, Role};
 use thalweg_partition::tier::skip_uploaded_markers;
 use thalweg_proto::{ApiError, Detail};
 use thalweg_runtime::blocking;
+use thalweg_types::{ErrorCode, Offset};
 use tokio::time::Instant;
 
 /// A conditional write that a log has refused.

@@ -2,17 +2,17 @@
 
 use super::admission::{Authorized, Validated};
 use super::fence::refuse_internal;
-use super::records::{self, Target};
+use super::records::{self, PartitionChoice};
 use super::request::{ProduceOptions, delay_of};
 use super::{Writes, record_bytes, topic_settings};
 use std::sync::Arc;
-use thalweg_core::batch::{BatchError, HEADER_LEN};
-use thalweg_core::{Offset, PartitionId};
 use thalweg_partition::append::check_batch;
-use thalweg_partition::{errors, message_ids};
+use thalweg_partition::errors;
 use thalweg_proto::internal::v1::StoreDelayedRequest;
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::batch::{BatchError, HEADER_LEN};
+use thalweg_types::{Offset, PartitionId};
 use tokio::time::Instant;
 
 /// Serves a request with `delay`, on any broker.
@@ -50,14 +50,17 @@ pub async fn write(
                 {
                     return Err(errors::of_batch(&BatchError::TooLarge { size, limit }, "records"));
                 }
-                let mut encoded =
-                    records::encode(&records, Target::Partition(PartitionId(partition)), &options, None, now);
+                let mut encoded = records::encode(
+                    &records,
+                    PartitionChoice::Partition(PartitionId(partition)),
+                    &options,
+                    None,
+                    now,
+                );
                 (encoded.groups.swap_remove(0).batch, records, "records")
             }
         };
-    let checked =
-        check_batch(batch.clone(), &settings, writes.local.config.limits.max_inflated_bytes, now, field)?;
-    message_ids::check_level(engine, &checked)?;
+    check_batch(batch.clone(), &settings, writes.local.config.limits.max_inflated_bytes, now, field)?;
     let topic_id = known.id.0.to_vec().into();
     let request = StoreDelayedRequest {
         shard: 0,

@@ -8,14 +8,14 @@
 //! producer epoch. There is one exception: if the partition's producer epochs were used up, the new holder
 //! writes with another producer id, and the log does not fence the former one.
 
-use crate::caller::{Access, Caller, Source};
+use crate::caller::{Access, CallOrigin, Caller};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use thalweg_client::controllers::MetadataStore;
-use thalweg_core::metadata::shards::is_reserved;
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{ErrorCode, LeaseEpoch, PartitionId, TopicId, TopicPartition};
+use thalweg_controller_client::MetadataStore;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::internal_topics::is_reserved;
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::{ErrorCode, LeaseEpoch, PartitionId, TopicId, TopicPartition};
 
 /// The newest lease epoch that a write came with, for each partition. The metadata can be older. There is one
 /// entry for each partition of an internal topic.
@@ -52,7 +52,7 @@ impl Writer {
     /// The writer that a caller is.
     pub fn of(caller: &Caller) -> Writer {
         match caller.source {
-            Source::Server { lease: Some(epoch) } => Writer::Coordinator(epoch),
+            CallOrigin::Server { lease: Some(epoch) } => Writer::Coordinator(epoch),
             _ => Writer::Client(caller.access.clone()),
         }
     }

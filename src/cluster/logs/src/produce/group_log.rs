@@ -20,14 +20,13 @@ use std::collections::btree_map::{BTreeMap, Entry};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::shards::{SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
-use thalweg_core::{ErrorCode, LeaseEpoch};
 use thalweg_partition::errors;
 use thalweg_partition::replicas::{Registration, Slot, Waiter};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::append_response::Outcome;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::internal_topics::{OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
+use thalweg_types::{ErrorCode, LeaseEpoch};
 use tokio::time::{Instant, Sleep};
 use tonic::Status;
 

@@ -199,8 +199,8 @@ impl JoinQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::transaction::TransactionalId;
-    use thalweg_core::{ProducerEpoch, ProducerId};
+    use thalweg_types::transaction::TransactionalId;
+    use thalweg_types::{ProducerEpoch, ProducerId};
 
     /// Adds the first request of a partition. Returns whether the call is sent at once.
     fn push(queue: &mut JoinQueue, epoch: i16, partition: i32, bytes: usize) -> bool {

@@ -4,9 +4,9 @@ use crate::local::LocalBroker;
 use opentelemetry::KeyValue;
 use opentelemetry::global::BoxedSpan;
 use opentelemetry::trace::{Span, SpanBuilder, SpanContext, Status};
-use thalweg_client::trace::{messaging, partition_id, remote};
-use thalweg_core::PartitionId;
 use thalweg_proto::ApiError;
+use thalweg_trace::{messaging, partition_id, remote};
+use thalweg_types::PartitionId;
 
 /// An open span.
 pub struct JoinSpan(BoxedSpan);

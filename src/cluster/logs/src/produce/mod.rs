@@ -25,18 +25,18 @@ pub use parts::Writes;
 
 use ack_flush::{FLUSH_ACKS_AFTER_BYTES, yield_to_transport};
 use appender::{Appender, ValidRequest};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IteratorRandom;
-use records::Target;
+use records::PartitionChoice;
 use request::{Acks, ProduceOptions};
 use std::time::Duration;
-use thalweg_client::controllers::MetadataStore;
-use thalweg_core::message_id::Repeat;
-use thalweg_core::{BrokerId, Offset, PartitionId};
+use thalweg_controller_client::MetadataStore;
 use thalweg_partition::Engine;
 use thalweg_partition::append::{Progress, Write};
 use thalweg_partition::topic_settings::TopicSettings;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::message_id::Repeat;
+use thalweg_types::{BrokerId, Offset, PartitionId};
 
 /// A request of which at least one part was appended.
 #[derive(Debug)]
@@ -62,17 +62,20 @@ enum Part {
 /// if any has.
 ///
 /// Errors: `UNKNOWN_TOPIC`.
-pub fn target(engine: &Engine, topic: &str) -> Result<Target, ApiError> {
+pub fn target(engine: &Engine, topic: &str) -> Result<PartitionChoice, ApiError> {
     let image = engine.metadata.image();
     let found = image.topic(topic).filter(|found| !found.partitions.is_empty());
     let found = found.ok_or_else(|| engine.not_led_here(topic, 0))?;
     let count = found.partitions.len() as u32;
     let random = PartitionId(rand::rng().random_range(0..count) as i32);
     if found.partition(random).is_some_and(|partition| partition.leader != BrokerId::NONE) {
-        return Ok(Target::ByKey { count, keyless: random });
+        return Ok(PartitionChoice::ByKey { count, keyless: random });
     }
     let led = found.partitions().filter(|(_, partition)| partition.leader != BrokerId::NONE);
-    Ok(Target::ByKey { count, keyless: led.choose(&mut rand::rng()).map_or(random, |(index, _)| index) })
+    Ok(PartitionChoice::ByKey {
+        count,
+        keyless: led.choose(&mut rand::rng()).map_or(random, |(index, _)| index),
+    })
 }
 
 /// The bytes of all keys, values and headers, or of the encoded batch.

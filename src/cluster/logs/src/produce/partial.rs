@@ -1,7 +1,8 @@
-//! Decides whether a write to several partitions fails as a whole when some of them have failed (ADR 60).
+//! Decides whether a write to several partitions fails as a whole when some of them have failed
+//! (design/protocols.md).
 
-use thalweg_core::{ErrorCode, Offset, Retriable};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::{ErrorCode, Offset, Retriable};
 
 /// The result for a partition whose records were not acknowledged.
 pub fn failed_result(partition: i32, error: &ApiError) -> v1::ProduceResult {
@@ -15,15 +16,17 @@ pub fn failed_result(partition: i32, error: &ApiError) -> v1::ProduceResult {
     }
 }
 
-/// The response, or an error if all partitions have failed.
+/// The response, or an error if all partitions have failed with the same code.
 pub fn conclude(mut response: v1::ProduceResponse) -> Result<v1::ProduceResponse, ApiError> {
     for result in &mut response.results {
         let Some(field) = &mut result.error else { continue };
         let error = with_index_in_request(ApiError::from_proto(field), result.partition, &response.positions);
         *field = error.to_proto();
     }
+    let code_of = |result: &v1::ProduceResult| result.error.as_ref().map(|error| error.code);
+    let are_alike = response.results.windows(2).all(|pair| code_of(&pair[0]) == code_of(&pair[1]));
     match write_failure(&response) {
-        Some(error) if response.results.iter().all(|result| result.error.is_some()) => Err(error),
+        Some(error) if are_alike => Err(error),
         _ => Ok(response),
     }
 }
@@ -81,6 +84,16 @@ mod tests {
             assert_eq!(status([Some(one), Some(other)]), Some(expected));
             assert_eq!(status([Some(other), Some(one)]), Some(expected));
         }
+    }
+
+    #[test]
+    fn different_errors_stay_apart_so_that_a_caller_can_retry_some_records() {
+        let concluded = |codes: [ErrorCode; 2]| {
+            let results = codes.map(|code| failed_result(0, &ApiError::new(code, "no")));
+            conclude(v1::ProduceResponse { results: results.into(), ..Default::default() })
+        };
+        assert_eq!(concluded([MessageTooLarge, NotEnoughReplicas]).unwrap().results.len(), 2);
+        assert_eq!(concluded([Throttled, Throttled]).unwrap_err().code, Throttled);
     }
 
     #[test]

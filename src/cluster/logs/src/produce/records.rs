@@ -3,19 +3,20 @@
 use super::request::ProduceOptions;
 use bytes::Bytes;
 use std::collections::HashMap;
-use thalweg_core::batch::{BatchBuilder, HEADER_LEN, Header, record_size_bound};
-use thalweg_core::compression::Compression;
-use thalweg_core::partitioner::partition_for_key;
-use thalweg_core::{ErrorCode, PartitionId, Timestamp, message_id};
 use thalweg_proto::scan::MAX_RECORDS;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::batch::{BatchBuilder, HEADER_LEN, Header, record_size_bound};
+use thalweg_types::compression::Compression;
+use thalweg_types::partitioner::partition_for_key;
+use thalweg_types::units::check_epoch_millis;
+use thalweg_types::{ErrorCode, PartitionId, Timestamp, message_id};
 
 /// The longest name of a header, in bytes.
 pub const MAX_HEADER_KEY_BYTES: usize = 32_767;
 
 /// How the partition of each record is chosen.
 #[derive(Debug, Clone, Copy)]
-pub enum Target {
+pub enum PartitionChoice {
     /// All records go to this partition.
     Partition(PartitionId),
     /// By the hash of the key, or else of the message id. Records without both go to `keyless`.
@@ -61,12 +62,8 @@ pub fn check(records: &[v1::Record]) -> Result<(), ApiError> {
             ApiError { code, ..ApiError::of_record(index, why) }
                 .with_field(format!("records[{index}].{field}"))
         };
-        if record.timestamp_ms.is_some_and(|at| at < 0) {
-            return Err(refusal(
-                ErrorCode::InvalidTimestamp,
-                "timestamp_ms",
-                "a timestamp cannot be negative",
-            ));
+        if let Some(Err(error)) = record.timestamp_ms.map(check_epoch_millis) {
+            return Err(refusal(ErrorCode::InvalidTimestamp, "timestamp_ms", &error.to_string()));
         }
         if let Err(error) = message_id::requested(record.stored_headers()) {
             return Err(refusal(ErrorCode::InvalidRequest, "headers", &error.to_string()));
@@ -89,7 +86,7 @@ struct PartitionBuilder {
 /// much memory as the request itself.
 pub fn encode(
     records: &[v1::Record],
-    target: Target,
+    target: PartitionChoice,
     options: &ProduceOptions,
     codec: Option<Compression>,
     now: Timestamp,
@@ -135,11 +132,11 @@ pub fn encode(
 }
 
 /// The partition of a record.
-pub fn partition_of(record: &v1::Record, target: Target) -> PartitionId {
+pub fn partition_of(record: &v1::Record, target: PartitionChoice) -> PartitionId {
     match (target, &record.key) {
-        (Target::Partition(partition), _) => partition,
-        (Target::ByKey { count, .. }, Some(key)) => partition_for_key(key, count),
-        (Target::ByKey { count, keyless }, None) => {
+        (PartitionChoice::Partition(partition), _) => partition,
+        (PartitionChoice::ByKey { count, .. }, Some(key)) => partition_for_key(key, count),
+        (PartitionChoice::ByKey { count, keyless }, None) => {
             id_of(record).map_or(keyless, |id| partition_for_key(id.as_bytes(), count))
         }
     }

@@ -3,14 +3,12 @@
 use super::transactional;
 use ring::digest::{SHA256, digest};
 use std::time::Duration;
-use thalweg_core::batch::ProducerStamp;
-use thalweg_core::compression::Compression;
-use thalweg_core::delay::{Delay, Due, MAX_ID_BYTES};
-use thalweg_core::metadata::features::DELAYS_LEVEL;
-use thalweg_core::{ErrorCode, ProducerEpoch, ProducerId, Sequence, Timestamp};
-use thalweg_partition::Engine;
 pub use thalweg_partition::append::Acks;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::batch::ProducerStamp;
+use thalweg_types::compression::Compression;
+use thalweg_types::delay::{Delay, Due, MAX_ID_BYTES};
+use thalweg_types::{ErrorCode, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 /// How long to wait for acks if the request does not say.
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -179,7 +177,8 @@ pub fn delay_of(delay: &v1::Delay) -> Result<Delay<'_>, ApiError> {
         v1::delay::Due::AfterMs(millis) => Due::After(millis),
         v1::delay::Due::AtMs(time) => Due::At(Timestamp(time)),
     });
-    let delay = Delay { due, id: Some(delay.id.as_str()).filter(|id| !id.is_empty()) };
+    let id = Some(delay.id.as_str()).filter(|id| !id.is_empty());
+    let delay = Delay { due, id, replaces: delay.replace };
     delay.checked().map_err(|error| ApiError::invalid("delay", error.to_string()))
 }
 
@@ -188,24 +187,6 @@ pub fn stable_hash(parts: &[&[u8]]) -> u64 {
     u64::from_be_bytes(
         *digest(&SHA256, &parts.concat()).as_ref().first_chunk().expect("SHA-256 has 32 bytes"),
     )
-}
-
-/// Checks that all brokers know delays and conditions. An older one would ignore them.
-pub fn check_delays_level(engine: &Engine) -> Result<(), ApiError> {
-    check_level(engine, DELAYS_LEVEL, "delayed records and conditional writes")
-}
-
-/// Checks that the cluster has the feature level that `what` needs. `what` is a plural.
-pub fn check_level(engine: &Engine, needed: u16, what: &str) -> Result<(), ApiError> {
-    let level = engine.metadata.image().feature_level();
-    if level >= needed {
-        return Ok(());
-    }
-    let message = format!(
-        "{what} need feature level {needed}, and the cluster is at level {level}; when every process is new \
-         enough, raise it: thalweg cluster features upgrade"
-    );
-    Err(ApiError::new(ErrorCode::IncompatibleFeatureLevel, message))
 }
 
 #[cfg(test)]

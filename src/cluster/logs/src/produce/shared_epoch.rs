@@ -1,4 +1,4 @@
-//! Writes of transactions that may end without a new epoch (ADR 43).
+//! Writes of transactions that may end without a new epoch (design/transactions.md).
 
 use super::Writes;
 use super::admission::{self, Admitted, Authorized, Validated};
@@ -9,15 +9,15 @@ use crate::caller::Caller;
 use crate::hooks::JoinMode;
 use crate::transaction::Transaction;
 use std::sync::Arc;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::batch::BatchHeader;
-use thalweg_core::transaction::{BatchToWrite, TransactionalWrite};
 use thalweg_partition::append::{SequenceRules, SharedEpochRules, Write};
 use thalweg_partition::errors;
 use thalweg_partition::replicas::Partition;
 use thalweg_partition::transaction::must_confirm;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::JoinTransactionReply;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::batch::BatchHeader;
+use thalweg_types::transaction::{BatchToWrite, TransactionalWrite};
 
 /// Adds partitions to a transaction: all or none. Returns for each why it cannot be added.
 pub async fn add_partitions(

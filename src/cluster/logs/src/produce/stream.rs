@@ -35,11 +35,11 @@ use std::collections::{HashMap, VecDeque};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::ErrorCode;
 use thalweg_partition::errors;
 use thalweg_partition::replicas::{Registration, Slot, Waiter};
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::ErrorCode;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, Sleep};
 use tonic::{Code, Status};
@@ -72,7 +72,10 @@ fn validate_all(
         async move {
             let (writes, access) = &*shared;
             let result = match (&request.produce, &request.commit) {
-                (Some(produce), None) => admission::validate_request(writes, access, produce).await,
+                (Some(produce), None) => match admission::refuse_hidden_request(produce) {
+                    Ok(()) => admission::validate_request(writes, access, produce).await,
+                    Err(error) => Err(error),
+                },
                 // A request with both fields is refused.
                 _ => Ok(Validated::NO_USER_RECORDS),
             };

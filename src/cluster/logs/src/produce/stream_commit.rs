@@ -13,12 +13,12 @@ use futures_util::future::BoxFuture;
 use opentelemetry::trace::{FutureExt as _, SpanContext};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_client::trace::remote;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Resource};
 use thalweg_partition::append::{Acks, Progress, Write};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
+use thalweg_trace::remote;
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Operation, Resource};
 use tokio::time::Instant;
 
 /// The most partitions of a transaction that a stream remembers. The markers of larger ones do not wait.

@@ -2,10 +2,10 @@
 
 use crate::transaction::{Transaction, check_producer, check_transactional_id};
 use bytes::Bytes;
-use thalweg_core::batch::{Attributes, BatchHeader, CRC_START};
 use thalweg_partition::append::Acks;
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::batch::{Attributes, BatchHeader, CRC_START};
 
 /// Checks that the fields of a request agree on whether it belongs to a transaction. Errors name the field.
 pub fn check(request: &v1::ProduceRequest, acks: Acks) -> Result<(), ApiError> {
@@ -83,9 +83,9 @@ fn attributes(batch: &[u8]) -> Option<Attributes> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::batch::{BatchBuilder, ProducerStamp};
-    use thalweg_core::compression::Compression;
-    use thalweg_core::{ProducerEpoch, ProducerId, Sequence, Timestamp};
+    use thalweg_types::batch::{BatchBuilder, ProducerStamp};
+    use thalweg_types::compression::Compression;
+    use thalweg_types::{ProducerEpoch, ProducerId, Sequence, Timestamp};
 
     fn encoded(producer_id: i64, transactional: bool) -> v1::ProduceRequest {
         let mut builder = BatchBuilder::new(Compression::None, 100);

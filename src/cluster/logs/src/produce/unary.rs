@@ -12,9 +12,9 @@ use crate::produce::Writes;
 use crate::trace;
 use crate::transaction::Transaction;
 use opentelemetry::trace::SpanContext;
-use thalweg_core::{ErrorCode, Offset};
 use thalweg_partition::errors;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::{ErrorCode, Offset};
 use tokio::time::Instant;
 
 /// How long a call waits while too many bytes are not synced.

@@ -8,11 +8,11 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::{LeaderEpoch, Offset};
 use thalweg_partition::ReadBound;
 use thalweg_partition::read::{Batches, Read, ReadLimits, is_local, read};
 use thalweg_partition::replicas::Partition;
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::{LeaderEpoch, Offset};
 use tokio::sync::Notify;
 
 /// Batches that nobody asks for are dropped after this time.
@@ -25,6 +25,13 @@ pub(super) struct Position {
     pub epoch: LeaderEpoch,
     pub offset: Offset,
     pub bound: ReadBound,
+    pub with_redriven_jobs: bool,
+}
+
+impl Position {
+    pub fn to_read(&self, limits: ReadLimits) -> Read {
+        Read { from: self.offset, bound: self.bound, with_redriven_jobs: self.with_redriven_jobs, limits }
+    }
 }
 
 /// What is read ahead for one connection.
@@ -64,7 +71,7 @@ impl ReadAhead {
     pub(super) fn take(&self, at: &Position, max_bytes: usize) -> Option<Batches> {
         let (read_at, mut batches, _) = self.state().read.remove(&Arc::as_ptr(&at.partition).addr())?;
         batches.update_ends(&at.partition, at.bound);
-        let key = |at: &Position| (at.epoch, at.offset, at.bound);
+        let key = |at: &Position| (at.epoch, at.offset, at.bound, at.with_redriven_jobs);
         let fits = key(&read_at) == key(at) && batches.bytes() <= max_bytes;
         (fits && batches.ends.log_start_offset <= at.offset).then_some(batches)
     }
@@ -97,7 +104,7 @@ impl ReadAhead {
             let limits = ReadLimits { max_bytes, whole_first: false };
             let turn = || local.room_for_disk_read(max_bytes);
             // After an error, the request reads by itself and gets the error.
-            let batches = read(&at.partition, Read { from: at.offset, bound: at.bound, limits }, turn).await;
+            let batches = read(&at.partition, at.to_read(limits), turn).await;
             if let Some(batches) = batches.ok().filter(|batches| batches.records > 0) {
                 let key = Arc::as_ptr(&at.partition).addr();
                 let charge = local.answers.charge(batches.bytes());

@@ -4,23 +4,27 @@ use super::confirm_leader::Refusal;
 use super::reader::{Key, Reader, Wanted};
 use super::{Amount, Chunk, Format, ReadOptions};
 use crate::local::LocalBroker;
+use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
-use thalweg_core::Offset;
-use thalweg_core::batch::BatchIter;
 use thalweg_partition::read::{Batches, ReadLimits};
 use thalweg_proto::ApiError;
+use thalweg_types::Offset;
+use thalweg_types::batch::BatchIter;
 
-/// How many bytes of scratch memory a stream keeps between two reads. A larger buffer is freed.
+/// How many bytes of scratch memory a thread keeps between two reads. A larger buffer is freed.
 const MAX_KEPT_SCRATCH: usize = 4 << 20;
+
+thread_local! {
+    /// Holds decompressed batches. The streams share it, so that one that waits holds no buffer.
+    static SCRATCH: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+}
 
 /// The partitions of one stream.
 pub struct Chunks {
     options: ReadOptions,
     reader: Reader<Assigned>,
     by_name: HashMap<(String, i32), Key>,
-    /// Holds decompressed batches.
-    scratch: Vec<u8>,
 }
 
 /// A partition of a stream.
@@ -32,19 +36,12 @@ pub struct Assigned {
     pub index: i32,
     /// The caller's number of the assignment.
     pub tag: u64,
-    /// Plain records end before this offset.
-    until: Option<Offset>,
 }
 
 impl Chunks {
     /// A stream without partitions.
     pub fn new(local: Arc<LocalBroker>, options: ReadOptions) -> Chunks {
-        Chunks {
-            options,
-            reader: Reader::new(local, options.bound),
-            by_name: HashMap::new(),
-            scratch: Vec::new(),
-        }
+        Chunks { options, reader: Reader::new(local, options.bound), by_name: HashMap::new() }
     }
 
     /// Sets the caller's rack. Empty if it is not known.
@@ -62,13 +59,12 @@ impl Chunks {
         self.by_name.contains_key(&(topic.to_owned(), index))
     }
 
-    /// Reads a partition, up to `until` if that is given. Ends an earlier assignment of it, also after an
-    /// error.
-    pub fn assign(&mut self, wanted: Wanted<'_>, tag: u64, until: Option<Offset>) -> Result<(), ApiError> {
+    /// Reads a partition. Ends an earlier assignment of it, also after an error.
+    pub fn assign(&mut self, wanted: Wanted<'_>, tag: u64) -> Result<(), ApiError> {
         let topic = wanted.topic.to_owned();
         let index = wanted.partition;
         self.unassign(&topic, index);
-        let key = self.reader.add(wanted, Assigned { topic: topic.clone(), index, tag, until })?;
+        let key = self.reader.add(wanted, Assigned { topic: topic.clone(), index, tag })?;
         self.by_name.insert((topic, index), key);
         Ok(())
     }
@@ -101,7 +97,7 @@ impl Chunks {
                     false => return None,
                 }
             };
-            let amount = Amount { max_bytes, max_records, until: self.reader.value(key).until };
+            let amount = Amount { max_bytes, max_records };
             match result.and_then(|batches| Ok(self.chunk(key, batches, amount)?)) {
                 Ok(None) => {}
                 Ok(Some(chunk)) => return Some((self.reader.value(key).clone(), Ok(chunk))),
@@ -122,11 +118,13 @@ impl Chunks {
         if is_plain {
             keep_first_epoch(&mut batches, from);
         }
-        let chunk =
-            Chunk::of(self.reader.partition(key), batches, from, &self.options, amount, &mut self.scratch)?;
-        if self.scratch.capacity() > MAX_KEPT_SCRATCH {
-            self.scratch = Vec::new();
-        }
+        let chunk = SCRATCH.with_borrow_mut(|scratch| {
+            let chunk = Chunk::of(self.reader.partition(key), batches, from, &self.options, amount, scratch);
+            if scratch.capacity() > MAX_KEPT_SCRATCH {
+                *scratch = Vec::new();
+            }
+            chunk
+        })?;
         if chunk.next_offset == from {
             return Ok(None);
         }
@@ -135,9 +133,8 @@ impl Chunks {
             self.reader.read_again(key);
         }
         // Batches may have no records from the offset on. The next ones follow at once.
-        let goes_on = chunk.has_more && amount.until.is_none_or(|until| chunk.next_offset < until);
         let is_empty = is_plain && has_batches && chunk.records == 0 && chunk.lost.is_empty();
-        Ok(if is_empty && goes_on { None } else { Some(chunk) })
+        Ok(if is_empty && chunk.has_more { None } else { Some(chunk) })
     }
 }
 

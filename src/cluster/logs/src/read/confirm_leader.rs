@@ -17,9 +17,9 @@
 
 use crate::local::LocalBroker;
 use std::sync::Arc;
-use thalweg_core::{ErrorCode, LeaderEpoch};
 use thalweg_partition::replicas::Partition;
 use thalweg_proto::{ApiError, Detail};
+use thalweg_types::{ErrorCode, LeaderEpoch};
 use tokio::time::Instant;
 
 /// Why a read has failed. The caller must not get the error before it is [confirmed](Refusal::confirmed).

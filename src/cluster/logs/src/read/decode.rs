@@ -1,10 +1,10 @@
 //! Decodes stored batches to plain records.
 
 use bytes::Bytes;
-use thalweg_core::Offset;
-use thalweg_core::batch::{BatchError, BatchHeader, BatchIter, HeadersView, RecordView, TimestampType};
-use thalweg_core::compression::Compression;
 use thalweg_proto::v1;
+use thalweg_types::Offset;
+use thalweg_types::batch::{BatchError, BatchHeader, BatchIter, HeadersView, RecordView, TimestampType};
+use thalweg_types::compression::Compression;
 
 /// What a record counts for in addition to its key, value and headers, in bytes: tags, lengths, offset and
 /// timestamp.
@@ -132,8 +132,8 @@ fn timestamp_type(kind: TimestampType) -> v1::TimestampType {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::Timestamp;
-    use thalweg_core::batch::{BatchBuilder, Header, ProducerStamp};
+    use thalweg_types::Timestamp;
+    use thalweg_types::batch::{BatchBuilder, Header, ProducerStamp};
 
     fn batch(codec: Compression, values: &[&str]) -> Bytes {
         let mut builder = BatchBuilder::new(codec, 1024);

@@ -9,9 +9,9 @@ use crate::local::LocalBroker;
 use crate::logs::MAX_PARTITIONS;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::{ErrorCode, Offset};
 use thalweg_proto::{ApiError, v1};
-use thalweg_runtime::byte_budget::Charge;
+use thalweg_runtime::byte_budget::{ByteBudget, Charge};
+use thalweg_types::{ErrorCode, Offset};
 use tokio::time::Instant;
 
 /// How long to wait for data if the request does not say, in milliseconds.
@@ -23,20 +23,22 @@ pub const DEFAULT_ANSWER_BYTES: usize = 5 << 19;
 pub const MAX_WAIT_MS: u32 = 300_000;
 
 /// Serves one call. `deadline` is the time by which the answer must be sent, if the call has a deadline. The
-/// caller must keep the charge as long as the answer. If the memory budget for answers is used up, the answer
+/// caller must keep the charge as long as the answer. If `budget` is used up, the answer
 /// has less data or is refused with `THROTTLED`.
 pub async fn fetch(
     local: &Arc<LocalBroker>,
+    budget: &Arc<ByteBudget>,
     request: v1::FetchRequest,
     deadline: Option<Instant>,
 ) -> Result<(v1::FetchResponse, Charge), ApiError> {
-    fetch_with(local, request, deadline, false).await
+    fetch_with(local, budget, request, deadline, false).await
 }
 
 /// Like [`fetch`]. With `tracks_offsets`, markers and aborted records end the wait too, and a request for
 /// 0 bytes only checks its offsets.
 pub async fn fetch_with(
     local: &Arc<LocalBroker>,
+    budget: &Arc<ByteBudget>,
     request: v1::FetchRequest,
     deadline: Option<Instant>,
     tracks_offsets: bool,
@@ -50,6 +52,7 @@ pub async fn fetch_with(
     };
     let mut reader = Reader::new(Arc::clone(local), options.read.bound);
     reader.set_rack(&request.rack);
+    reader.set_with_redriven_jobs(request.with_redriven_jobs);
     for one in &request.partitions {
         let wanted = Wanted {
             topic: &one.topic,
@@ -79,7 +82,7 @@ pub async fn fetch_with(
         whole_first: max_bytes > 0 || !tracks_offsets,
     };
     let Polled { partitions: mut found, held, is_out_of_memory } =
-        long_poll(&mut reader, poll_options, limit).await;
+        long_poll(&mut reader, poll_options, budget, limit).await;
     if is_out_of_memory && held.bytes() == 0 {
         held.budget().refuse();
         let message = "the broker holds as many bytes of answers as it may; retry after a pause";
@@ -98,7 +101,7 @@ pub async fn fetch_with(
         if result.as_ref().is_ok_and(|batches| batches.next_offset == from || !has_room) {
             continue;
         }
-        let amount = Amount { max_bytes: max_bytes.max(1), max_records: u64::MAX, until: None };
+        let amount = Amount { max_bytes: max_bytes.max(1), max_records: u64::MAX };
         partitions.push(
             match result
                 .and_then(|read| Chunk::of(partition, read, from, &options.read, amount, &mut scratch))
@@ -111,7 +114,7 @@ pub async fn fetch_with(
             },
         );
     }
-    Ok((v1::FetchResponse { partitions }, held))
+    Ok((v1::FetchResponse { partitions, is_filtered: false }, held))
 }
 
 #[derive(Debug, Clone, Copy)]

@@ -17,22 +17,25 @@ use futures_util::{FutureExt, StreamExt, stream};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::Offset;
 use thalweg_partition::errors;
 use thalweg_proto::{ApiError, v1};
+use thalweg_runtime::byte_budget::ByteBudget;
+use thalweg_types::Offset;
 use tokio::time::sleep;
 use tonic::Status;
 
 /// The size of a message if the client does not set a limit, in bytes.
-const DEFAULT_CHUNK_BYTES: usize = 1024 * 1024;
+pub(crate) const DEFAULT_CHUNK_BYTES: usize = 1024 * 1024;
 
-/// Serves one stream that reads at most `max_partitions` partitions.
+/// Serves one stream that reads at most `max_partitions` partitions. It reads records only while `budget` has spare
+/// room. The caller must count the messages against it.
 pub fn serve(
     local: Arc<LocalBroker>,
+    budget: Arc<ByteBudget>,
     inbound: MessageStream<v1::FetchStreamRequest>,
     max_partitions: usize,
 ) -> MessageStream<v1::FetchStreamResponse> {
-    stream::unfold(FetchStream::new(local, inbound, max_partitions), |mut stream| async move {
+    stream::unfold(FetchStream::new(local, budget, inbound, max_partitions), |mut stream| async move {
         let message = stream.next().await?;
         Some((message.map(|data| v1::FetchStreamResponse { data: Some(data) }), stream))
     })
@@ -41,6 +44,9 @@ pub fn serve(
 
 struct FetchStream {
     local: Arc<LocalBroker>,
+    budget: Arc<ByteBudget>,
+    /// Whether the last read was put off because of `budget`.
+    waits_for_memory: bool,
     inbound: MessageStream<v1::FetchStreamRequest>,
     max_partitions: usize,
     stage: Stage,
@@ -60,6 +66,7 @@ enum Stage {
         // Boxed because the stages differ much in size, and the stream is moved at each step.
         reader: Box<Chunks>,
         chunk_bytes: usize,
+        offsets_only: bool,
     },
     Done,
 }
@@ -67,12 +74,15 @@ enum Stage {
 impl FetchStream {
     fn new(
         local: Arc<LocalBroker>,
+        budget: Arc<ByteBudget>,
         inbound: MessageStream<v1::FetchStreamRequest>,
         max_partitions: usize,
     ) -> Self {
         let stopping = Stopping::of(&local.engine);
         FetchStream {
             local,
+            budget,
+            waits_for_memory: false,
             inbound,
             max_partitions,
             stage: Stage::New,
@@ -125,8 +135,9 @@ impl FetchStream {
     }
 
     fn read(&mut self) -> Option<v1::PartitionData> {
-        let Stage::Open { reader, chunk_bytes } = &mut self.stage else { return None };
-        if !self.credit.is_left() {
+        let Stage::Open { reader, chunk_bytes, offsets_only } = &mut self.stage else { return None };
+        self.waits_for_memory = !*offsets_only && !self.budget.has_spare_room();
+        if !self.credit.is_left() || self.waits_for_memory {
             return None;
         }
         let max_bytes = self.local.engine.bulk_reads.read_size(*chunk_bytes);
@@ -159,6 +170,7 @@ impl FetchStream {
         };
         let marked = async {
             match reader {
+                Some(_) if self.waits_for_memory => self.budget.spare_room().await,
                 Some(reader) => reader.changed().await,
                 None => std::future::pending().await,
             }
@@ -239,8 +251,8 @@ impl FetchStream {
             bound: read_bound(start.isolation_level)?,
             max_inflated_bytes: limits.max_inflated_bytes,
         };
-        self.stage =
-            Stage::Open { reader: Box::new(Chunks::new(Arc::clone(&self.local), options)), chunk_bytes };
+        let reader = Box::new(Chunks::new(Arc::clone(&self.local), options));
+        self.stage = Stage::Open { reader, chunk_bytes, offsets_only: start.offsets_only };
         Ok(())
     }
 
@@ -270,7 +282,7 @@ impl FetchStream {
                 last_epoch: wanted.last_leader_epoch,
                 accepts_follower: wanted.accepts_follower,
             };
-            if let Err(error) = reader.assign(place, wanted.tag, None) {
+            if let Err(error) = reader.assign(place, wanted.tag) {
                 self.refused.push_back(partition_error(wanted.topic, wanted.partition, wanted.tag, &error));
             }
         }

@@ -8,8 +8,6 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::batch::BatchIter;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use thalweg_partition::ReadBound;
 use thalweg_partition::engine::check_epoch;
 use thalweg_partition::read::{
@@ -18,6 +16,8 @@ use thalweg_partition::read::{
 use thalweg_partition::replicas::Partition;
 use thalweg_partition::{errors, retention, trim};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::batch::BatchIter;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use tokio::time::Instant;
 
 /// The most partitions in one request whose next record is looked up.
@@ -71,6 +71,8 @@ pub async fn list_offsets(
                 log_start_offset: None,
                 log_bytes: None,
                 total_bytes: None,
+                acknowledged_end_offset: None,
+                has_deleted_message_ids: false,
             }),
         }
     };
@@ -161,6 +163,7 @@ async fn offset_of(
         // So may a later one. A caller that reads up to this end would miss acknowledged records.
         leadership?;
     }
+    let log_start = partition.log_start();
     let (offset, timestamp) = found.unwrap_or((Offset::NONE, Timestamp::NONE));
     Ok(v1::ListOffsetsResult {
         topic: wanted.topic.clone(),
@@ -169,9 +172,11 @@ async fn offset_of(
         timestamp_ms: timestamp.as_millis(),
         leader_epoch: partition.role().leader_epoch.get(),
         error: None,
-        log_start_offset: Some(partition.log_start().get()),
+        log_start_offset: Some(log_start.get()),
         log_bytes: i64::try_from(log.size_bytes()).ok(),
         total_bytes: i64::try_from(partition.total_bytes()).ok(),
+        acknowledged_end_offset: Some(partition.acknowledged_end().get()),
+        has_deleted_message_ids: log_start > Offset::ZERO && log.may_have_message_ids_below(log_start),
     })
 }
 
@@ -187,7 +192,9 @@ async fn next_record(
             return Ok(None);
         }
         let turn = || local.room_for_disk_read(NEXT_RECORD_READ.max_bytes);
-        let read = read(partition, Read { from, bound, limits: NEXT_RECORD_READ }, turn).await?;
+        let read =
+            read(partition, Read { from, bound, with_redriven_jobs: false, limits: NEXT_RECORD_READ }, turn)
+                .await?;
         if read.next_offset <= from {
             return Ok(None);
         }

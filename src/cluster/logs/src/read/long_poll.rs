@@ -6,10 +6,10 @@ use futures_util::future::join_all;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::Offset;
 use thalweg_partition::read::{Batches, ReadLimits};
 use thalweg_proto::ApiError;
-use thalweg_runtime::byte_budget::Charge;
+use thalweg_runtime::byte_budget::{ByteBudget, Charge};
+use thalweg_types::Offset;
 use tokio::time::{Instant, sleep_until};
 
 /// The [`PollOptions::patience`] of a call whose unfinished reads are given up with its answer.
@@ -60,14 +60,16 @@ pub struct Polled {
 }
 
 /// Reads the partitions that have news, and waits for more. `max_bytes` returns the limit of a partition. The
-/// reader's offsets are behind the returned batches afterwards.
+/// reader's offsets are behind the returned batches afterwards. The batches count against `budget`.
 pub async fn long_poll<T>(
     reader: &mut Reader<T>,
     options: PollOptions,
+    budget: &Arc<ByteBudget>,
     max_bytes: impl Fn(&T) -> usize,
 ) -> Polled {
     let local = Arc::clone(reader.local());
-    let mut answer = Answer::new(options, reader.len(), local.answers.charge(0));
+    let mut answer = Answer::new(options, reader.len(), budget.charge(0));
+    let began = Instant::now();
     let stopping = local.engine.shutdown.triggered();
     tokio::pin!(stopping);
     // Nobody waits again for the reads of an earlier call.
@@ -114,6 +116,10 @@ pub async fn long_poll<T>(
             () = &mut stopping => break,
             () = reader.changed() => {}
             () = timer => {}
+            // The wait for `min_bytes` can take minutes.
+            () = budget.reclaim(|| Some(began)), if !is_over && answer.held.bytes() > 0 => {
+                answer.is_out_of_memory = true;
+            }
         }
         if options.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             break;

@@ -1,9 +1,9 @@
 //! Tells readers of the records that the object store has lost, and that were given up.
 
 use std::ops::Range;
-use thalweg_core::Offset;
 use thalweg_partition::replicas::Partition;
 use thalweg_proto::v1;
+use thalweg_types::Offset;
 
 /// The notices for a reader that has passed these offsets.
 pub fn lost_records(partition: &Partition, passed: Range<Offset>) -> Vec<v1::SkippedRecords> {

@@ -3,7 +3,7 @@
 //! ```text
 //!   Fetch ─────────┬─► long_poll ─┐
 //!   Kafka's Fetch ─┘              ├─► Reader ─► thalweg_partition::read ─► page cache, or another thread
-//!   FetchStream, Tail ─► Chunks ──┘
+//!   FetchStream ─► Chunks ────────┘
 //! ```
 
 mod ahead;
@@ -22,16 +22,15 @@ mod reader;
 mod session;
 mod store_turns;
 pub mod stored;
-pub mod tail;
 
 use std::time::Duration;
-use thalweg_core::stored_read::Ends;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_partition::ReadBound;
 use thalweg_partition::read::Batches;
 use thalweg_partition::replicas::Partition;
 use thalweg_proto::v1::partition_data::Data;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::stored_read::Ends;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
 
 /// The format in which records are returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,8 +100,6 @@ pub struct Amount {
     pub max_bytes: usize,
     /// The most plain records.
     pub max_records: u64,
-    /// Stop before this offset.
-    pub until: Option<Offset>,
 }
 
 /// Data of one partition.
@@ -146,10 +143,10 @@ impl Chunk {
             }
             Format::Batches => (stored.len(), Some(Data::RecordBatches(stored))),
             Format::Records => {
-                let Amount { max_bytes, max_records, until } = amount;
+                let Amount { max_bytes, max_records } = amount;
                 let max_inflated_bytes = options.max_inflated_bytes;
                 let wanted =
-                    decode::RecordSelection { from, until, max_bytes, max_records, max_inflated_bytes };
+                    decode::RecordSelection { from, until: None, max_bytes, max_records, max_inflated_bytes };
                 let decoded = decode::decode(&stored, wanted, scratch).map_err(|error| {
                     ApiError::new(ErrorCode::StorageError, format!("a stored batch cannot be read: {error}"))
                 })?;

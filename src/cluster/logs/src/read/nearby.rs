@@ -2,9 +2,9 @@
 //! while.
 
 use std::collections::HashMap;
-use thalweg_core::follower_reads::{STAY_AT_LEADER, follower_in_rack};
-use thalweg_core::metadata::{MetadataImage, PartitionImage};
-use thalweg_core::{BrokerId, PartitionId, TopicId};
+use thalweg_metadata::{MetadataImage, PartitionImage};
+use thalweg_types::follower_reads::{STAY_AT_LEADER, follower_in_rack};
+use thalweg_types::{BrokerId, PartitionId, TopicId};
 use tokio::time::Instant;
 
 /// The follower in a rack that is in sync and running. `None` if there is none, or the leader is in that

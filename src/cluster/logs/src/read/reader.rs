@@ -8,7 +8,8 @@
 //! A partition without news costs nothing. A read that waits for the disk or the object store holds up no
 //! other partition.
 //!
-//! A follower serves only what its leader would (ADR 47). In place of any error, it names the leader.
+//! A follower serves only what its leader would (design/replication.md). In place of any error, it names the
+//! leader.
 
 use super::SETTLE_TIMEOUT;
 use super::ahead::{Position, ReadAhead};
@@ -22,15 +23,14 @@ use futures_util::{FutureExt, StreamExt};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_partition::ReadBound;
 use thalweg_partition::engine::check_epoch;
 use thalweg_partition::read::{
-    Batches, Read, ReadLimits, divergence, is_local, read, read_ahead, readable_end, source,
-    wait_until_settled,
+    Batches, ReadLimits, divergence, is_local, read, read_ahead, readable_end, source, wait_until_settled,
 };
 use thalweg_partition::replicas::{LeaderContact, Partition, Registration, Waiter};
 use thalweg_proto::ApiError;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -60,6 +60,7 @@ pub type Key = u32;
 pub struct Reader<T> {
     local: Arc<LocalBroker>,
     bound: ReadBound,
+    with_redriven_jobs: bool,
     waiter: Arc<Waiter>,
     slots: Vec<Option<Slot<T>>>,
     free: Vec<Key>,
@@ -110,6 +111,7 @@ impl<T> Reader<T> {
         Reader {
             local,
             bound,
+            with_redriven_jobs: false,
             waiter: Waiter::new(),
             slots: Vec::new(),
             free: Vec::new(),
@@ -131,6 +133,11 @@ impl<T> Reader<T> {
     /// A reader that takes what `ahead` has read.
     pub fn with_read_ahead(local: Arc<LocalBroker>, bound: ReadBound, ahead: Arc<ReadAhead>) -> Reader<T> {
         Reader { ahead: Some(ahead), ..Reader::new(local, bound) }
+    }
+
+    /// Sets whether the caller also gets the batches that are for one queue.
+    pub fn set_with_redriven_jobs(&mut self, with_redriven_jobs: bool) {
+        self.with_redriven_jobs = with_redriven_jobs;
     }
 
     /// The broker.
@@ -250,7 +257,13 @@ impl<T> Reader<T> {
     pub fn position(&self, key: Key) -> Position {
         let slot = self.slot(key);
         let partition = Arc::clone(slot.registration.partition());
-        Position { partition, epoch: slot.epoch, offset: slot.next, bound: self.bound }
+        Position {
+            partition,
+            epoch: slot.epoch,
+            offset: slot.next,
+            bound: self.bound,
+            with_redriven_jobs: self.with_redriven_jobs,
+        }
     }
 
     /// Notes that the caller gets the records of a finished read. The next read begins at `next`.
@@ -356,8 +369,7 @@ impl<T> Reader<T> {
             let turn = || async {
                 (Arc::clone(&disk).acquire_owned().await, local.room_for_disk_read(limits.max_bytes).await)
             };
-            let batches =
-                read(&at.partition, Read { from: at.offset, bound: at.bound, limits }, turn).await?;
+            let batches = read(&at.partition, at.to_read(limits), turn).await?;
             if reads_ahead && batches.next_offset > at.offset {
                 read_ahead(&at.partition, batches.next_offset, at.bound);
             }

@@ -11,15 +11,15 @@ use crate::local::LocalBroker;
 use crate::logs::MAX_PARTITIONS;
 use std::collections::HashMap;
 use std::sync::Arc;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::stored_read::{
-    Ends, PartitionName, StoredFetch, StoredPartition, TopicKey, WantedPartition,
-};
-use thalweg_core::{BrokerId, MetadataVersion};
 use thalweg_partition::read::{Batches, ends};
 use thalweg_partition::{ReadBound, errors};
 use thalweg_proto::ApiError;
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::stored_read::{
+    Ends, PartitionName, StoredFetch, StoredPartition, TopicKey, WantedPartition,
+};
+use thalweg_types::{BrokerId, MetadataVersion};
 use tokio::time::Instant;
 
 /// The memory of one partition in a session, without the name of its topic, in bytes.
@@ -31,6 +31,7 @@ pub type Results = Vec<(PartitionName, Result<StoredPartition, ApiError>)>;
 /// The partitions of one reader.
 pub struct Session {
     committed_only: bool,
+    with_redriven_jobs: bool,
     rack: Option<String>,
     reader: Reader<PartitionName>,
     entries: HashMap<PartitionName, Entry>,
@@ -62,8 +63,10 @@ impl Session {
         let bound = if request.committed_only { ReadBound::StoredStable } else { ReadBound::Stored };
         let mut reader = Reader::with_read_ahead(Arc::clone(local), bound, Arc::clone(ahead));
         reader.set_rack(request.rack.as_deref().unwrap_or_default());
+        reader.set_with_redriven_jobs(request.with_redriven_jobs);
         Session {
             committed_only: request.committed_only,
+            with_redriven_jobs: request.with_redriven_jobs,
             rack: request.rack.clone(),
             reader,
             entries: HashMap::with_capacity(request.partitions.len()),
@@ -75,7 +78,9 @@ impl Session {
 
     /// Whether a request has the settings of the first one.
     pub fn fits(&self, request: &StoredFetch) -> bool {
-        self.committed_only == request.committed_only && self.rack == request.rack
+        self.committed_only == request.committed_only
+            && self.with_redriven_jobs == request.with_redriven_jobs
+            && self.rack == request.rack
     }
 
     /// About how much memory the session uses.
@@ -149,7 +154,9 @@ impl Session {
         }
         self.reader.sort_by_turn();
         let entries = &self.entries;
-        let polled = long_poll(&mut self.reader, options, |name| entries[name].wanted.max_bytes).await;
+        let budget = Arc::clone(&self.reader.local().answers);
+        let polled =
+            long_poll(&mut self.reader, options, &budget, |name| entries[name].wanted.max_bytes).await;
         let mut planned = Vec::new();
         let mut left = options.max_bytes;
         for Found { key, from, result } in polled.partitions {

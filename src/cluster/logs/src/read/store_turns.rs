@@ -6,7 +6,7 @@
 
 use super::reader::Key;
 use std::collections::{BTreeSet, VecDeque};
-use thalweg_partition::read::Source;
+use thalweg_partition::read::ReadSource;
 
 /// How many partitions of one reader have a turn at the same time.
 const TURNS: usize = 8;
@@ -23,12 +23,12 @@ pub struct StoreTurns {
 
 impl StoreTurns {
     /// Notes where the next records of a partition are.
-    pub fn update(&mut self, key: Key, source: Source) {
+    pub fn update(&mut self, key: Key, source: ReadSource) {
         self.remove(key);
-        if source != Source::Local {
+        if source != ReadSource::Local {
             self.all.insert(key);
         }
-        if source == Source::Download {
+        if source == ReadSource::Download {
             self.active.insert(key);
         }
     }
@@ -79,18 +79,18 @@ mod tests {
     fn a_partition_keeps_its_turn_until_its_download_is_used_up() {
         let mut turns = StoreTurns::default();
         for key in 0..20 {
-            turns.update(key, Source::Store);
+            turns.update(key, ReadSource::Store);
             turns.enqueue(key);
         }
         assert_eq!(std::iter::from_fn(|| turns.grant()).count(), TURNS);
         assert!(!turns.may_read_ahead());
 
-        turns.update(0, Source::Download);
+        turns.update(0, ReadSource::Download);
         assert_eq!(turns.grant(), None);
-        turns.update(0, Source::Store);
+        turns.update(0, ReadSource::Store);
         turns.enqueue(0);
         assert_eq!(turns.grant(), Some(8));
-        turns.update(1, Source::Local);
+        turns.update(1, ReadSource::Local);
         assert!(turns.dequeue(9));
         assert_eq!(turns.grant(), Some(10));
         assert_eq!(turns.grant(), None);

@@ -12,11 +12,11 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::BrokerId;
-use thalweg_core::metadata::command::BrokerRef;
-use thalweg_core::stored_read::{SessionStep, StoredAnswer, StoredFetch, StoredPartition};
+use thalweg_metadata::command::BrokerRef;
 use thalweg_proto::ApiError;
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::BrokerId;
+use thalweg_types::stored_read::{SessionStep, StoredAnswer, StoredFetch, StoredPartition};
 use tokio::time::Instant;
 
 /// A session without requests is dropped after this time. It would keep the files of deleted topics open.

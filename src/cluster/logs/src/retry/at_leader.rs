@@ -1,11 +1,11 @@
 //! Sends a call to the leader of one partition.
 
-use super::{Leader, Next, Retryable, Route, retry};
+use super::{Leader, Next, Retryable, Route};
 use crate::local::LocalBroker;
-use crate::peers::failure::{Failure, interrupted, without_routing};
+use crate::peers::failure::{PeerError, interrupted, without_routing};
 use futures_util::future::BoxFuture;
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
 use tokio::time::Instant;
 
 /// The destination of a call, and the rules for its retries.
@@ -20,14 +20,14 @@ pub struct LeaderCall<'a> {
     /// Whether the call may be sent again if its outcome is unknown.
     pub is_idempotent: bool,
     /// Classifies the error of a partition that does not exist or cannot be opened. With
-    /// [`Failure::Rejected`], the call fails at once.
-    pub if_invalid: fn(ApiError) -> Failure,
+    /// [`PeerError::Rejected`], the call fails at once.
+    pub if_invalid: fn(ApiError) -> PeerError,
     /// When to give up.
     pub until: Instant,
 }
 
 /// Makes one attempt at a leader.
-type SendOnce<'a, T> = dyn Fn(Leader) -> BoxFuture<'a, Result<T, Failure>> + Send + Sync + 'a;
+type SendOnce<'a, T> = dyn Fn(Leader) -> BoxFuture<'a, Result<T, PeerError>> + Send + Sync + 'a;
 
 impl LocalBroker {
     /// Calls `send` with the partition's leader. Retries while no leader has done anything. An idempotent
@@ -37,10 +37,10 @@ impl LocalBroker {
     pub fn at_leader<'a, T: Send + 'static>(
         &'a self,
         call: LeaderCall<'a>,
-        send: impl Fn(Leader) -> BoxFuture<'a, Result<T, Failure>> + Send + Sync + 'a,
+        send: impl Fn(Leader) -> BoxFuture<'a, Result<T, PeerError>> + Send + Sync + 'a,
     ) -> crate::CallFuture<'a, T> {
         let mut attempts = AtLeader { local: self, call, send: Box::new(send), uncertain: None };
-        Box::pin(async move { retry(&self.engine, call.until, &mut attempts).await })
+        Box::pin(async move { self.retry(call.until, &mut attempts).await })
     }
 }
 
@@ -61,7 +61,7 @@ impl<T: Send + 'static> Retryable for AtLeader<'_, T> {
             let outcome = match self.local.route_by_id(topic, topic_id, partition) {
                 Route::Local => (self.send)(Leader::Local).await,
                 Route::Remote(leader) => (self.send)(Leader::Remote(leader)).await,
-                Route::NoLeader(error) => Err(Failure::NotDone(error)),
+                Route::NoLeader(error) => Err(PeerError::NotDone(error)),
                 Route::Invalid(error) => Err(if_invalid(error)),
             };
             match outcome {
@@ -73,12 +73,12 @@ impl<T: Send + 'static> Retryable for AtLeader<'_, T> {
 }
 
 impl<T> AtLeader<'_, T> {
-    fn after_failure(&mut self, failure: Failure) -> Next<Result<T, ApiError>> {
+    fn after_failure(&mut self, failure: PeerError) -> Next<Result<T, ApiError>> {
         let LeaderCall { is_idempotent, until, .. } = self.call;
         let (error, may_retry) = match failure {
-            Failure::NotDone(error) => (without_routing(error), true),
-            Failure::Unknown(error) if Instant::now() < until => (interrupted(error), is_idempotent),
-            Failure::Unknown(error) | Failure::Rejected(error) => {
+            PeerError::NotDone(error) => (without_routing(error), true),
+            PeerError::Unknown(error) if Instant::now() < until => (interrupted(error), is_idempotent),
+            PeerError::Unknown(error) | PeerError::Rejected(error) => {
                 let is_interrupted = error.code == ErrorCode::NotLeader;
                 (without_routing(error), is_interrupted && is_idempotent)
             }

@@ -1,9 +1,9 @@
 //! Pauses between attempts to reach a leader.
 
 use std::time::Duration;
-use thalweg_core::MetadataVersion;
-use thalweg_core::backoff::Backoff;
 use thalweg_partition::Engine;
+use thalweg_types::MetadataVersion;
+use thalweg_types::backoff::Backoff;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -1,4 +1,4 @@
-//! Calls that must reach a leader while leaders change. [`retry`] is the only loop that repeats them.
+//! Calls that must reach a leader while leaders change. [`LocalBroker::retry`] is the only loop that repeats them.
 //!
 //! ```text
 //!   LocalBroker::at_leader (one partition) ─┐
@@ -16,8 +16,8 @@ pub(crate) use backoff::LeaderBackoff;
 pub use route::{Leader, Route};
 pub use scatter::{LeaderResponse, PartitionRequest, is_forwarded, scatter};
 
+use crate::LocalBroker;
 use futures_util::future::BoxFuture;
-use thalweg_partition::Engine;
 use tokio::time::Instant;
 
 /// How many parts of one call run at the same time.
@@ -45,23 +45,25 @@ pub enum Next<T> {
     RetryNow,
 }
 
-/// Makes attempts until one is final, `until` has come or the broker stops. The first attempt is always made.
-/// A change of the metadata ends a backoff early.
-pub async fn retry<T>(engine: &Engine, until: Instant, call: &mut (dyn Retryable<Output = T> + '_)) -> T {
-    let mut backoff = LeaderBackoff::new(engine, until);
-    loop {
-        backoff.begin_attempt();
-        let last = match call.attempt().await {
-            Next::Done(result) => return result,
-            Next::RetryNow => continue,
-            Next::Retry(last) => last,
-            Next::RetryUntil(last, until) => {
-                backoff = LeaderBackoff::new(engine, until);
-                last
+impl LocalBroker {
+    /// Makes attempts until one is final, `until` has come or the broker stops. The first attempt is always made.
+    /// A change of the metadata ends a backoff early.
+    pub async fn retry<T>(&self, until: Instant, call: &mut (dyn Retryable<Output = T> + '_)) -> T {
+        let mut backoff = LeaderBackoff::new(&self.engine, until);
+        loop {
+            backoff.begin_attempt();
+            let last = match call.attempt().await {
+                Next::Done(result) => return result,
+                Next::RetryNow => continue,
+                Next::Retry(last) => last,
+                Next::RetryUntil(last, until) => {
+                    backoff = LeaderBackoff::new(&self.engine, until);
+                    last
+                }
+            };
+            if !backoff.wait(&self.engine).await {
+                return last;
             }
-        };
-        if !backoff.wait(engine).await {
-            return last;
         }
     }
 }

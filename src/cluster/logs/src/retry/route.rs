@@ -1,11 +1,11 @@
 //! Finds the broker that leads a partition, according to this broker's metadata.
 
 use crate::local::LocalBroker;
-use thalweg_core::topic_changes::KnownTopic;
-use thalweg_core::{BrokerId, ErrorCode, PartitionId};
 use thalweg_partition::errors::another_topic;
 use thalweg_partition::replicas::Lookup;
 use thalweg_proto::ApiError;
+use thalweg_types::topic_changes::KnownTopic;
+use thalweg_types::{BrokerId, ErrorCode, PartitionId};
 
 /// The broker that an attempt goes to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,9 +1,9 @@
 //! Calls that name many partitions, each with its own result.
 
-use super::{Leader, Next, PARTS_AT_ONCE, Retryable, Route, retry};
+use super::{Leader, Next, PARTS_AT_ONCE, Retryable, Route};
 use crate::CallFuture;
 use crate::local::LocalBroker;
-use crate::peers::failure::Failure;
+use crate::peers::failure::PeerError;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 use std::collections::BTreeMap;
@@ -35,7 +35,7 @@ pub trait PartitionRequest: Clone + Send + Sync + 'static {
 }
 
 /// The response of one leader, with a result for each of its partitions.
-pub type LeaderResponse<R> = BoxFuture<'static, Result<Vec<R>, Failure>>;
+pub type LeaderResponse<R> = BoxFuture<'static, Result<Vec<R>, PeerError>>;
 
 /// Asks each leader for its partitions, and repeats this until `until` for partitions that have moved. The
 /// call must be idempotent. Returns the results in the order of the request. The error of a single partition
@@ -54,7 +54,7 @@ pub fn scatter<'a, W: PartitionRequest>(
         ask,
     };
     Box::pin(async move {
-        retry(&local.engine, until, &mut call).await;
+        local.retry(until, &mut call).await;
         call.into_results()
     })
 }
@@ -131,7 +131,7 @@ impl<W: PartitionRequest, F> Scatter<'_, W, F> {
 /// start of a log to the same offset.
 fn record_answer<W: PartitionRequest>(
     asked: &[usize],
-    answer: Result<Vec<W::Result>, Failure>,
+    answer: Result<Vec<W::Result>, PeerError>,
     results: &mut [Option<Result<W::Result, ApiError>>],
     retriable: &mut Vec<usize>,
 ) {
@@ -139,8 +139,8 @@ fn record_answer<W: PartitionRequest>(
         Ok(answers) => {
             for (at, result) in asked.iter().zip(answers) {
                 let error = W::error(&result).map(ApiError::from_proto);
-                match error.map(Failure::of_error) {
-                    Some(failure @ Failure::NotDone(_)) => {
+                match error.map(PeerError::of_error) {
+                    Some(failure @ PeerError::NotDone(_)) => {
                         retriable.push(*at);
                         results[*at] = Some(Err(failure.into_error()));
                     }
@@ -149,7 +149,7 @@ fn record_answer<W: PartitionRequest>(
             }
         }
         Err(failure) => {
-            if !matches!(failure, Failure::Rejected(_)) {
+            if !matches!(failure, PeerError::Rejected(_)) {
                 retriable.extend(asked);
             }
             let error = failure.into_error();

@@ -2,9 +2,9 @@
 
 use super::Tracing;
 use opentelemetry::trace::{Link, SpanContext};
-use thalweg_client::trace::context_of;
-use thalweg_core::batch::{BatchIter, Header, RecordView};
 use thalweg_proto::v1;
+use thalweg_trace::context_of;
+use thalweg_types::batch::{BatchIter, Header, RecordView};
 
 /// The most links of one span. OpenTelemetry's SDKs have the same limit.
 const MAX_LINKS: usize = 128;
@@ -85,10 +85,10 @@ mod tests {
     use super::*;
     use crate::trace::tests::{OTHER, PARENT, on};
     use bytes::Bytes;
-    use thalweg_client::trace::{TRACEPARENT, parse};
-    use thalweg_core::Timestamp;
-    use thalweg_core::batch::{BatchBuilder, ProducerStamp};
-    use thalweg_core::compression::Compression;
+    use thalweg_trace::{TRACEPARENT, parse};
+    use thalweg_types::Timestamp;
+    use thalweg_types::batch::{BatchBuilder, ProducerStamp};
+    use thalweg_types::compression::Compression;
 
     fn batch(parents: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Bytes {
         let mut builder = BatchBuilder::new(Compression::Lz4, 1 << 10);

@@ -4,8 +4,8 @@ use super::{Senders, Tracing, current};
 use crate::CallFuture;
 use opentelemetry::trace::{FutureExt, Span, SpanBuilder, SpanContext, Status, TraceContextExt};
 use opentelemetry::{Context, KeyValue};
-use thalweg_client::trace::{messaging, partition_id, remote};
-use thalweg_core::PartitionId;
+use thalweg_trace::{messaging, partition_id, remote};
+use thalweg_types::PartitionId;
 
 /// The name and the attributes of a span `OPERATION TOPIC`.
 #[derive(Debug, Clone, Copy)]

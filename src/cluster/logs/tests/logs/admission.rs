@@ -8,19 +8,20 @@ use std::sync::Arc;
 use thalweg_cluster_logs::caller::{Access, Caller};
 use thalweg_cluster_logs::hooks::{RecordValidator, WriteHooks};
 use thalweg_cluster_logs::logs::{AppendRequest, NewRecords, PartitionRef};
-use thalweg_cluster_logs::testing::{
+use thalweg_cluster_logs::{CallFuture, ClusterLogs, Logs};
+use thalweg_memory_logs::{
     MemoryBroker, batch, client, client_denied, no_hooks, records, transactional_batch,
 };
-use thalweg_cluster_logs::{CallFuture, ClusterLogs, Logs};
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::metadata::internal_topics::INTERNAL_TOPICS;
-use thalweg_core::transaction::{BatchToWrite, TransactionalWrite};
-use thalweg_core::{ErrorCode, Offset, PartitionId, ProducerId};
 use thalweg_partition::append::Acks;
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::v1::produce_stream_ack::Outcome;
 use thalweg_proto::v1::produce_stream_response::Event;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::batch::for_one_queue;
+use thalweg_types::internal_topics::INTERNAL_TOPICS;
+use thalweg_types::transaction::{BatchToWrite, TransactionalWrite};
+use thalweg_types::{ErrorCode, Offset, PartitionId, ProducerId};
 
 const TOPIC: &str = "orders";
 const STRICT_TOPIC: &str = "strict";
@@ -60,6 +61,8 @@ enum Content {
     Batch,
     Transactional,
     Delayed,
+    /// A batch of redriven jobs.
+    ForOneQueue,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -112,6 +115,7 @@ fn request(topic: &str, content: Content) -> v1::ProduceRequest {
     match content {
         Content::Plain => {}
         Content::Batch => request.payload = Some(Payload::RecordBatch(batch(&["a"]))),
+        Content::ForOneQueue => request.payload = Some(Payload::RecordBatch(for_one_queue(&batch(&["a"])))),
         Content::Transactional => {
             request.payload = Some(Payload::RecordBatch(transactional_batch(ProducerId(7), &["a"])));
             request.transactional_id = "payments".to_owned();
@@ -178,9 +182,21 @@ async fn write_as_feature(logs: &ClusterLogs, request: v1::ProduceRequest) -> Re
 async fn a_valid_write_reaches_the_log_or_its_hook() {
     for route in routes() {
         let expected = match route.content {
-            Content::Plain | Content::Batch => (Ok(()), Offset(1)),
+            Content::Plain | Content::Batch | Content::ForOneQueue => (Ok(()), Offset(1)),
             Content::Transactional | Content::Delayed => (Err(ErrorCode::Unsupported), Offset(0)),
         };
+        assert_eq!(write(route, client(), TOPIC).await, expected, "{route:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_brokers_write_a_batch_for_one_queue() {
+    for Route { call, .. } in routes().into_iter().filter(|route| matches!(route.content, Content::Batch)) {
+        let expected = match call {
+            Call::Feature | Call::Forwarded => (Ok(()), Offset(1)),
+            Call::Unary | Call::Stream(_) | Call::Kafka => (Err(ErrorCode::InvalidRequest), Offset(0)),
+        };
+        let route = Route { call, content: Content::ForOneQueue };
         assert_eq!(write(route, client(), TOPIC).await, expected, "{route:?}");
     }
 }

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 use thalweg_cluster_logs::local::acks::wait_for_acks;
-use thalweg_cluster_logs::testing::contract::{self, Fixture};
-use thalweg_cluster_logs::testing::{MemoryBroker, MemoryLogs, client, no_hooks, transactional_batch};
 use thalweg_cluster_logs::{ClusterLogs, Logs};
-use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{Offset, ProducerEpoch, ProducerId, TopicId};
+use thalweg_memory_logs::contract::{self, Fixture};
+use thalweg_memory_logs::{MemoryBroker, MemoryLogs, client, no_hooks, transactional_batch};
 use thalweg_partition::append::{Acks, BatchToAppend, SequenceRules, append_batch};
 use thalweg_partition::transaction::append_marker;
 use thalweg_proto::v1;
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{Offset, ProducerEpoch, ProducerId, TopicId};
 
 macro_rules! check_both {
     ($($check:ident,)*) => {$(

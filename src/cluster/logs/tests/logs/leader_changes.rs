@@ -7,10 +7,10 @@ use thalweg_cluster_logs::logs::{
     AppendRequest, Deadlines, Isolation, NewRecords, OffsetQuery, OffsetsRequest, PartitionRef, ReadRequest,
     ReadSource,
 };
-use thalweg_cluster_logs::testing::{MemoryBroker, append_values, no_hooks, read_values, records};
 use thalweg_cluster_logs::{ClusterLogs, Logs};
-use thalweg_core::{ErrorCode, Offset, PartitionId};
+use thalweg_memory_logs::{MemoryBroker, append_values, no_hooks, read_values, records};
 use thalweg_proto::Detail;
+use thalweg_types::{ErrorCode, Offset, PartitionId};
 use tokio::time::{Instant, sleep};
 
 const TOPIC: &str = "orders";

@@ -5,11 +5,11 @@ use futures_util::future::{BoxFuture, ready};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use thalweg_cluster_logs::peers::failure::Failure;
-use thalweg_cluster_logs::retry::{Leader, LeaderCall, Next, PartitionRequest, Retryable, retry, scatter};
-use thalweg_cluster_logs::testing::MemoryBroker;
-use thalweg_core::ErrorCode;
+use thalweg_cluster_logs::peers::failure::PeerError;
+use thalweg_cluster_logs::retry::{Leader, LeaderCall, Next, PartitionRequest, Retryable, scatter};
+use thalweg_memory_logs::MemoryBroker;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
 use tokio::time::Instant;
 
 const TOPIC: &str = "orders";
@@ -28,16 +28,16 @@ fn error(code: ErrorCode) -> ApiError {
     ApiError::new(code, "injected")
 }
 
-fn not_done() -> Failure {
-    Failure::NotDone(error(ErrorCode::LeaderNotAvailable))
+fn not_done() -> PeerError {
+    PeerError::NotDone(error(ErrorCode::LeaderNotAvailable))
 }
 
-fn unknown() -> Failure {
-    Failure::Unknown(error(ErrorCode::RequestTimedOut))
+fn unknown() -> PeerError {
+    PeerError::Unknown(error(ErrorCode::RequestTimedOut))
 }
 
-fn rejected(code: ErrorCode) -> Failure {
-    Failure::Rejected(error(code))
+fn rejected(code: ErrorCode) -> PeerError {
+    PeerError::Rejected(error(code))
 }
 
 /// A call whose attempts have these results.
@@ -61,7 +61,7 @@ async fn after_the_deadline_only_the_call_itself_can_ask_for_more_attempts() {
     ];
     for (first, expected) in cases {
         let mut script = Script(vec![first, Next::Done("second")]);
-        assert_eq!(retry::<&str>(&local.engine, Instant::now(), &mut script).await, expected);
+        assert_eq!(local.retry::<&str>(Instant::now(), &mut script).await, expected);
     }
 }
 
@@ -70,7 +70,7 @@ async fn new_metadata_and_a_shutdown_end_a_backoff() {
     let broker = start().await;
     let local = broker.local();
     let mut script = Script(vec![Next::Retry("first"), Next::Retry("second"), Next::Done("third")]);
-    let mut retrying = Box::pin(retry::<&str>(&local.engine, deadline(), &mut script));
+    let mut retrying = Box::pin(local.retry::<&str>(deadline(), &mut script));
     assert_eq!((&mut retrying).now_or_never(), None);
     broker.create_topic("another", 1, &[]);
     assert_eq!((&mut retrying).now_or_never(), None);
@@ -84,7 +84,7 @@ fn call() -> LeaderCall<'static> {
         topic_id: &[],
         partition: 0,
         is_idempotent: false,
-        if_invalid: Failure::Rejected,
+        if_invalid: PeerError::Rejected,
         until: deadline(),
     }
 }
@@ -94,7 +94,7 @@ fn idempotent_call() -> LeaderCall<'static> {
 }
 
 /// Calls a leader that succeeds after these failures. Returns the result and the number of attempts.
-async fn send(call: LeaderCall<'static>, failures: &[Failure]) -> (Result<(), ErrorCode>, usize) {
+async fn send(call: LeaderCall<'static>, failures: &[PeerError]) -> (Result<(), ErrorCode>, usize) {
     let local = start().await.local();
     let attempts = AtomicUsize::new(0);
     let attempt = |leader: Leader| {

@@ -1,12 +1,11 @@
-//! [`Authorizer`]: makes every decision about who may do what (ADR 54).
+//! [`Authorizer`]: makes every decision about who may do what (design/security.md).
 
-use super::{AccessImage, AccessRules, Decision, Operation, Reader, Resource, ResourceType};
-use crate::MetadataVersion;
-use crate::metadata::MetadataImage;
-use crate::metadata::internal_topics::{INTERNAL_TOPICS, InternalTopic, OpenTo};
-
-/// The endings that turn the name of a topic into the names of its two subjects.
-pub const SUBJECT_SUFFIXES: [&str; 2] = ["-key", "-value"];
+use super::{AccessImage, AccessRules};
+use crate::MetadataImage;
+use thalweg_types::MetadataVersion;
+use thalweg_types::access::SUBJECT_SUFFIXES;
+use thalweg_types::access::{Decision, Operation, Reader, Resource, ResourceType};
+use thalweg_types::internal_topics::{INTERNAL_TOPICS, InternalTopic, OpenTo};
 
 /// Decides by one version of the metadata. Get it from [`MetadataImage::authorizer`].
 #[derive(Debug, Clone, Copy)]

@@ -1,9 +1,9 @@
 //! What the authorizer adds to Kafka's rules: implied rights, internal topics, and rights on all names.
 
-use super::Operation::{AlterConfigs, Describe, DescribeConfigs, Operate, Read, Write};
 use super::tests::image;
-use super::{Operation, Resource};
-use crate::metadata::internal_topics::INTERNAL_TOPICS;
+use thalweg_types::access::Operation::{AlterConfigs, Describe, DescribeConfigs, Operate, Read, Write};
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::internal_topics::INTERNAL_TOPICS;
 
 /// Whether rules for everyone allow this.
 fn may(rules: &[&str], operation: Operation, resource: Resource<'_>) -> bool {

@@ -1,109 +1,17 @@
 //! [`AccessImage`]: the part of the cluster's metadata that decides who may do what.
 
 use super::logins::Logins;
-use super::{
-    AccessRule, AccessRules, Login, MAX_ACCESS_CHANGES, MAX_LABEL_LEN, MAX_LOGIN_MILLIS, MAX_QUOTAS,
-    MAX_ROLE_MEMBERS, MAX_ROLES_OF_PRINCIPAL, MAX_RULES, MAX_TOKENS, MAX_USERS, MIN_BYTE_RATE, Operation,
-    Principal, Quota, Restoring, RoleMember, ScramChange, Token, TokenId, User,
-};
-use crate::metadata::Refusal;
-use crate::{ErrorCode, MetadataVersion};
+use super::{AccessRules, Restoring};
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-
-/// A change of users, rules, roles, tokens or quotas.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub enum AccessChange {
-    /// Adds a rule, if it does not exist.
-    AddRule(AccessRule),
-    /// Removes a rule, if it exists.
-    RemoveRule(AccessRule),
-    /// Gives a role to a caller, unless it has the role.
-    AddMember(RoleMember),
-    /// Takes a role from a caller, if it has the role.
-    RemoveMember(RoleMember),
-    /// Adds a new token.
-    AddToken(Token),
-    /// Removes a token, which must exist.
-    RemoveToken(TokenId),
-    /// Sets the limits of a caller. Without any limit, the quota is removed.
-    SetQuota(Quota),
-    /// Adds a user with a password. The user must not exist.
-    AddUser(User),
-    /// Gives a user another password, and ends the user's logins.
-    SetPassword(User),
-    /// Removes a user's password, and ends the user's logins. Other tokens, rules and roles stay.
-    RemoveUser(Principal),
-    /// Adds the token of a user who has logged in.
-    AddLogin(Login),
-    /// Sets or removes a user's keys for one mechanism of SCRAM, and ends the user's logins. The first keys create
-    /// the user, and the user ends with the last ones.
-    SetScram(ScramChange),
-}
-
-impl AccessChange {
-    /// The principals that the change names.
-    pub fn principals(&self) -> Vec<&Principal> {
-        match self {
-            AccessChange::AddRule(rule) | AccessChange::RemoveRule(rule) => vec![&rule.principal],
-            AccessChange::AddMember(one) | AccessChange::RemoveMember(one) => vec![&one.role, &one.principal],
-            AccessChange::AddToken(token) | AccessChange::AddLogin(Login { token, .. }) => {
-                vec![&token.principal]
-            }
-            AccessChange::RemoveToken(_) => Vec::new(),
-            AccessChange::SetQuota(quota) => vec![&quota.principal],
-            AccessChange::AddUser(user) | AccessChange::SetPassword(user) => vec![&user.principal],
-            AccessChange::RemoveUser(principal) | AccessChange::SetScram(ScramChange { principal, .. }) => {
-                vec![principal]
-            }
-        }
-    }
-
-    /// Stores who knows the secret, if the change creates a credential.
-    pub fn set_issuer(&mut self, issuer: &super::Reader) {
-        match self {
-            AccessChange::AddToken(token) => token.issuer = Some(issuer.clone()),
-            AccessChange::AddUser(user) | AccessChange::SetPassword(user) => {
-                user.issuers = vec![issuer.clone()]
-            }
-            AccessChange::SetScram(change) if change.keys.is_some() => change.issuer = Some(issuer.clone()),
-            _ => {}
-        }
-    }
-
-    /// Whether the change has a credential with its issuer.
-    pub fn has_issuer(&self) -> bool {
-        match self {
-            AccessChange::AddToken(token) => token.issuer.is_some(),
-            AccessChange::AddUser(user) | AccessChange::SetPassword(user) => !user.issuers.is_empty(),
-            AccessChange::SetScram(change) => change.issuer.is_some(),
-            _ => false,
-        }
-    }
-
-    /// Whether the change needs feature level 10.
-    pub fn is_for_kafka(&self) -> bool {
-        match self {
-            AccessChange::AddRule(rule) | AccessChange::RemoveRule(rule) => !rule.operation.has_effect(),
-            AccessChange::AddUser(user) | AccessChange::SetPassword(user) => !user.scram.is_empty(),
-            change => matches!(change, AccessChange::SetScram(_)),
-        }
-    }
-
-    /// Whether the change is about a rule for subjects of the schema registry.
-    pub fn is_for_subjects(&self) -> bool {
-        matches!(self, AccessChange::AddRule(rule) | AccessChange::RemoveRule(rule)
-            if rule.resource_type == super::ResourceType::Subject)
-    }
-
-    /// Whether programs below feature level 8 can read the change.
-    pub fn is_plain(&self) -> bool {
-        let operates = matches!(self, AccessChange::AddRule(rule) | AccessChange::RemoveRule(rule)
-            if rule.operation == Operation::Operate);
-        !operates && self.principals().into_iter().all(Principal::is_plain)
-    }
-}
+use thalweg_types::access::AccessChange;
+use thalweg_types::access::{
+    AccessRule, Login, MAX_ACCESS_CHANGES, MAX_LABEL_LEN, MAX_LOGIN_MILLIS, MAX_QUOTAS, MAX_ROLE_MEMBERS,
+    MAX_ROLES_OF_PRINCIPAL, MAX_RULES, MAX_TOKENS, MAX_USERS, MIN_BYTE_RATE, Principal, Quota, RoleMember,
+    Token, TokenId, User,
+};
+use thalweg_types::{ErrorCode, MetadataVersion, Refusal};
 
 /// Users, rules, roles, tokens and quotas at one version. A clone shares all data.
 #[derive(Debug, Clone, PartialEq, Default)]

@@ -1,9 +1,9 @@
 //! [`Logins`]: the tokens of users who have logged in with a password.
 
-use super::{MAX_LOGINS_OF_USER, Principal, Token, TokenId};
-use crate::Timestamp;
 use imbl::OrdMap;
 use std::sync::Arc;
+use thalweg_types::Timestamp;
+use thalweg_types::access::{MAX_LOGINS_OF_USER, Principal, Token, TokenId};
 
 /// The tokens of logins. Each new one removes all that have expired, and the oldest one of a user with too
 /// many. So their number is bounded, and nobody has to clean up.

@@ -4,10 +4,12 @@
 //! rule that gives a right, one for each denial that the holder has, and the subjects of such topics.
 
 use super::authorizer::Rights;
-use super::{AccessChange, AccessRule, AccessRules, Authorizer, Operation, PatternType, Principal, Reader};
-use super::{Quota, Resource, ResourcePattern, ResourceType, SUBJECT_SUFFIXES, Verdict};
-use crate::metadata::features::SCHEMAS_LEVEL;
+use super::{AccessRules, Authorizer};
 use std::collections::{BTreeMap, BTreeSet};
+use thalweg_types::access::{
+    AccessChange, AccessRule, DeniedReference, Operation, PatternType, Principal, Quota, Reader, Resource,
+    ResourcePattern, ResourceType, SUBJECT_SUFFIXES, Verdict,
+};
 
 /// After a prefix, this stands for the names that no longer rule selects.
 const ANY_REST: char = char::MAX;
@@ -30,15 +32,6 @@ pub enum Overreach {
         /// Who has issued the credential.
         issuer: Principal,
     },
-}
-
-/// A subject that a caller is denied, and that others can read through a reference.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DeniedReference {
-    /// The subject whose schema has the reference, directly or through other schemas.
-    pub referrer: String,
-    /// The denied subject.
-    pub denied: String,
 }
 
 impl Authorizer<'_> {
@@ -187,13 +180,12 @@ impl Authorizer<'_> {
     /// The rules that allow everything.
     fn all_rights(&self, caller: &Reader) -> BTreeSet<AccessRule> {
         use ResourceType::{Cluster, Group, Subject, Topic, TransactionalId};
-        let subjects = (self.metadata.feature_level() >= SCHEMAS_LEVEL).then_some(Subject);
         let rule = |kind| {
             let name = if kind == Cluster { "" } else { "*" };
             let pattern = ResourcePattern { kind, pattern: PatternType::Literal, name: name.to_owned() };
             pattern.rule(&caller.principal, Operation::All, false)
         };
-        [Topic, Group, TransactionalId, Cluster].into_iter().chain(subjects).map(rule).collect()
+        [Topic, Group, TransactionalId, Cluster, Subject].into_iter().map(rule).collect()
     }
 
     /// Checks that the caller has all rights that these rules allow or deny.
@@ -233,9 +225,9 @@ impl Authorizer<'_> {
             }
         };
         for pattern in &patterns {
-            check(pattern, &pattern.example())?;
+            check(pattern, &example(pattern))?;
         }
-        for subject in patterns.iter().flat_map(ResourcePattern::subjects_of_topics) {
+        for subject in patterns.iter().flat_map(subjects_of_topics) {
             let (pattern, name) = match subject.split_once(ANY_REST) {
                 Some((prefix, _)) => (PatternType::Prefixed, prefix),
                 None => (PatternType::Literal, subject.as_str()),
@@ -292,35 +284,33 @@ fn pattern_of(rule: AccessRule) -> ResourcePattern {
     ResourcePattern { kind, pattern, name }
 }
 
-impl ResourcePattern {
-    /// A name that this pattern selects, and no narrower one.
-    fn example(&self) -> String {
-        self.prefix().map_or_else(|| self.name.clone(), |prefix| format!("{prefix}{ANY_REST}"))
-    }
+/// A name that this pattern selects, and no narrower one.
+fn example(pattern: &ResourcePattern) -> String {
+    prefix(pattern).map_or_else(|| pattern.name.clone(), |prefix| format!("{prefix}{ANY_REST}"))
+}
 
-    /// Examples of the subjects that belong to a topic, and whose rights this pattern can affect.
-    fn subjects_of_topics(&self) -> Vec<String> {
-        let mut subjects = Vec::new();
-        for suffix in SUBJECT_SUFFIXES {
-            match (self.kind, self.prefix()) {
-                (ResourceType::Topic, _) => subjects.push(self.example() + suffix),
-                (ResourceType::Subject, Some(prefix)) => {
-                    subjects.push(self.example() + suffix);
-                    // The prefix can end within the suffix, as in `orders-`.
-                    let completed = (1..=suffix.len()).map(|at| format!("{prefix}{}", &suffix[at..]));
-                    subjects.extend(completed.filter(|subject| subject.ends_with(suffix)));
-                }
-                _ => {}
+/// Examples of the subjects that belong to a topic, and whose rights this pattern can affect.
+fn subjects_of_topics(pattern: &ResourcePattern) -> Vec<String> {
+    let mut subjects = Vec::new();
+    for suffix in SUBJECT_SUFFIXES {
+        match (pattern.kind, prefix(pattern)) {
+            (ResourceType::Topic, _) => subjects.push(example(pattern) + suffix),
+            (ResourceType::Subject, Some(prefix)) => {
+                subjects.push(example(pattern) + suffix);
+                // The prefix can end within the suffix, as in `orders-`.
+                let completed = (1..=suffix.len()).map(|at| format!("{prefix}{}", &suffix[at..]));
+                subjects.extend(completed.filter(|subject| subject.ends_with(suffix)));
             }
+            _ => {}
         }
-        subjects
     }
+    subjects
+}
 
-    /// The text with which all selected names begin. `None` if the pattern selects a single name.
-    fn prefix(&self) -> Option<&str> {
-        match self.pattern {
-            PatternType::Prefixed => Some(&self.name),
-            PatternType::Literal => (self.name == "*").then_some(""),
-        }
+/// The text with which all selected names begin. `None` if the pattern selects a single name.
+fn prefix(pattern: &ResourcePattern) -> Option<&str> {
+    match pattern.pattern {
+        PatternType::Prefixed => Some(&pattern.name),
+        PatternType::Literal => (pattern.name == "*").then_some(""),
     }
 }

@@ -2,8 +2,9 @@
 
 use super::tests::{image, names, rule, rules};
 use super::*;
-use crate::{MetadataVersion, Timestamp};
 use proptest::prelude::*;
+use thalweg_types::access::*;
+use thalweg_types::{MetadataVersion, Timestamp};
 
 fn token(user: &str) -> Token {
     let principal = user.parse().unwrap();

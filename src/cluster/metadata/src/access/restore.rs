@@ -8,10 +8,11 @@
 //! ```
 //! A copy of an earlier generation is never used, so a broker that returns late changes nothing.
 
-use super::{AccessChange, AccessImage, MAX_ACCESS_CHANGES};
-use crate::metadata::{Continuity, MetadataImage, Refusal};
-use crate::{ErrorCode, MetadataVersion};
+use super::AccessImage;
+use crate::{Continuity, MetadataImage};
 use serde::{Deserialize, Serialize};
+use thalweg_types::access::{AccessChange, MAX_ACCESS_CHANGES};
+use thalweg_types::{ErrorCode, MetadataVersion, Refusal};
 
 /// The name of the brokers' copies in `thalweg cluster set-aside`. No topic can have this name.
 pub const SET_ASIDE_ACCESS: &str = "@access";

@@ -1,9 +1,11 @@
 //! [`AccessRules`]: decides whether the rules allow an operation on a resource. The rules are indexed by
 //! principal and name, so a decision does not scan them all.
 
-use super::{AccessRule, Decision, Operation, PatternType, Principal, Resource, ResourceType};
 use imbl::OrdMap;
 use std::ops::Bound;
+use thalweg_types::access::{
+    AccessRule, Decision, Operation, PatternType, Principal, Resource, ResourceType,
+};
 
 /// A set of rules. A clone shares its data, and a change copies only a small part of it.
 #[derive(Debug, Clone, PartialEq, Default)]

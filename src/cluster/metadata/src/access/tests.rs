@@ -1,8 +1,9 @@
 use super::*;
-use crate::metadata::MetadataImage;
-use crate::{ErrorCode, MetadataVersion, Timestamp};
+use crate::MetadataImage;
 use proptest::prelude::*;
 use std::sync::LazyLock;
+use thalweg_types::access::*;
+use thalweg_types::{ErrorCode, MetadataVersion, Timestamp};
 
 pub(super) fn rule(text: &str) -> AccessRule {
     // "allow user:a Read Topic Literal events"
@@ -99,7 +100,7 @@ fn a_name_that_matches_nothing_is_a_mistake() {
     let is_mistake = |kind_and_pattern: &str, name: &str| {
         let named =
             AccessRule { name: name.to_owned(), ..rule(&format!("deny user:a read {kind_and_pattern} t")) };
-        named.name_mistake().is_some()
+        named.why_ineffective().is_some()
     };
     for name in ["pay ", " pay", "a,b", "pay*", "a*b", "\u{feff}pay", "pay\r", "\u{e4}"] {
         assert!(is_mistake("topic literal", name) && is_mistake("topic prefixed", name), "{name:?}");
@@ -112,12 +113,30 @@ fn a_name_that_matches_nothing_is_a_mistake() {
     assert!(!is_mistake("topic literal", "pay.eu-1_a") && !is_mistake("group literal", "my group"));
     let is_for_nobody = |who: &str| {
         let rule = AccessRule { principal: who.parse().unwrap(), ..rule("deny user:a read topic literal t") };
-        rule.name_mistake().is_some()
+        rule.why_ineffective().is_some()
     };
     for who in ["role:ops ", "user:bob,alice", "user:bo*", "role:*", "spiffe://example.com/*"] {
         assert!(is_for_nobody(who), "{who}");
     }
     assert!(!is_for_nobody("*") && !is_for_nobody("role:cn=ops,dc=example"));
+}
+
+#[test]
+fn a_denial_that_protects_nothing_is_a_mistake() {
+    assert!(rule("deny cert:*.x read topic literal t").why_ineffective().is_some());
+    for denial in [
+        "read group literal *-prod",
+        "read subject prefixed a*b",
+        "write group literal g",
+        "create subject literal s",
+        "read cluster literal -",
+    ] {
+        assert!(rule(&format!("deny user:a {denial}")).why_ineffective().is_some(), "{denial}");
+        assert_eq!(rule(&format!("allow user:a {denial}")).why_ineffective(), None);
+    }
+    for denial in ["all group literal g", "create topic literal t", "operate cluster literal -"] {
+        assert_eq!(rule(&format!("deny user:a {denial}")).why_ineffective(), None);
+    }
 }
 
 #[test]

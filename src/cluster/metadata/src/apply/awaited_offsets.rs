@@ -1,10 +1,10 @@
 //! Begins and ends the time in which the groups of a topic wait for their saved offsets.
 
-use crate::metadata::command::Response;
-use crate::metadata::features::AWAITED_OFFSETS_LEVEL;
-use crate::metadata::image::{MetadataImage, TopicImage};
-use crate::{MetadataVersion, TopicId};
+use crate::command::Response;
+use crate::image::{MetadataImage, TopicImage};
 use std::sync::Arc;
+use thalweg_types::feature_level::AWAITED_OFFSETS_LEVEL;
+use thalweg_types::{MetadataVersion, TopicId};
 
 /// Holds back the groups of a topic that a restore has just created.
 pub(super) fn begin_restore(image: &mut MetadataImage, id: TopicId) {

@@ -2,17 +2,17 @@
 
 use super::coordinators::reassign_shards;
 use super::{TopicChanges, find_changes_of, put_changes, shard_loss, topics};
-use crate::access::AccessChange;
-use crate::group::OFFSETS_TOPIC;
-use crate::metadata::backup::{
+use crate::backup::{
     BackupChange, MAX_NAMED_TOPICS, MAX_RESTORE_WARNINGS, Restore, RestoreEnd, RestoreScope, RestoreSpec,
     RestoreStep, Restoring,
 };
-use crate::metadata::command::{CreateTopic, PlacementSpec, Refusal, Response};
-use crate::metadata::image::{MetadataImage, PartitionImage, TopicImage};
-use crate::metadata::shards::{SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, shards_of};
-use crate::{ErrorCode, LeaderEpoch, Offset, PartitionEpoch, TopicName};
+use crate::command::{CreateTopic, PlacementSpec, Response};
+use crate::image::{MetadataImage, PartitionImage, TopicImage};
+use crate::shards::shards_of;
 use std::sync::Arc;
+use thalweg_types::access::AccessChange;
+use thalweg_types::internal_topics::{OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionEpoch, Refusal, TopicName};
 
 /// The internal topics that an empty cluster may have. Without other topics, their records mean nothing.
 const OF_EMPTY_CLUSTER: [&str; 2] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC];

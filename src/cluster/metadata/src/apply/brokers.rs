@@ -1,15 +1,15 @@
 //! Commands that register, fence, drain and remove brokers.
 
 use super::{current_broker, deletion, find_changes, is_active_in, is_visible_ascii, put_changes, rules};
-use crate::metadata::command::{BrokerRef, DrainBroker, Refusal, RegisterBroker, Response};
-use crate::metadata::election::{self, ReturnedData};
-use crate::metadata::image::{BrokerRegistration, Endpoint, MetadataImage, PartitionImage};
-use crate::metadata::limits::{
-    MAX_BROKERS, MAX_LOG_DIR_ID_LEN, MAX_LOG_DIRS, MAX_NEEDED_LOG_DIRS, MAX_RACK_LEN,
-};
-use crate::{BrokerEpoch, ErrorCode};
+use crate::command::{BrokerRef, DrainBroker, RegisterBroker, Response};
+use crate::election::{self, ReturnedData};
+use crate::image::{BrokerRegistration, MetadataImage, PartitionImage};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use thalweg_types::limits::{
+    MAX_BROKERS, MAX_LOG_DIR_ID_LEN, MAX_LOG_DIRS, MAX_NEEDED_LOG_DIRS, MAX_RACK_LEN,
+};
+use thalweg_types::{BrokerEpoch, BrokerId, Endpoint, ErrorCode, Refusal};
 
 pub(super) fn register(image: &mut MetadataImage, command: &RegisterBroker) -> Result<Response, Refusal> {
     check_registration(image, command)?;
@@ -46,6 +46,7 @@ pub(super) fn register(image: &mut MetadataImage, command: &RegisterBroker) -> R
         fenced: true,
         in_controlled_shutdown: false,
         draining: before.as_ref().is_some_and(|before| before.draining),
+        slow: false,
         needed_log_dirs: Vec::new(),
         requires_access: command.requires_access,
         kafka_endpoints: command.kafka_endpoints.clone(),
@@ -162,6 +163,21 @@ pub(super) fn begin_shutdown(image: &mut MetadataImage, broker: BrokerRef) -> Re
     drop(active);
     put_changes(image, changes);
     Ok(Response::Done)
+}
+
+pub(super) fn set_slow(image: &mut MetadataImage, slow: &[BrokerId]) -> Response {
+    let changed = image.brokers().filter(|broker| broker.slow != slow.contains(&broker.id));
+    for broker in Vec::from_iter(changed.cloned()) {
+        put(image, BrokerRegistration { slow: !broker.slow, ..broker.as_ref().clone() });
+    }
+    let active = is_active_in(image);
+    let changes = find_changes(image, |partition, topic| {
+        let next = image.without_slow_brokers(topic, partition)?;
+        election::finish(partition, next, rules(image, topic, &active))
+    });
+    drop(active);
+    put_changes(image, changes);
+    Response::Done
 }
 
 pub(super) fn drain(image: &mut MetadataImage, command: DrainBroker) -> Result<Response, Refusal> {

@@ -1,11 +1,11 @@
 //! Commands that set and remove the endpoints of controllers. The endpoints let a service that knows one
 //! controller find the others.
 
-use crate::metadata::command::{PutController, Refusal, Response};
-use crate::metadata::image::{Endpoint, MetadataImage};
-use crate::metadata::limits::MAX_CONTROLLERS;
-use crate::{ErrorCode, NodeId};
+use crate::command::{PutController, Response};
+use crate::image::MetadataImage;
 use std::sync::Arc;
+use thalweg_types::limits::MAX_CONTROLLERS;
+use thalweg_types::{Endpoint, ErrorCode, NodeId, Refusal};
 
 pub(super) fn put(image: &mut MetadataImage, command: &PutController) -> Result<Response, Refusal> {
     if command.id.get() == 0 {

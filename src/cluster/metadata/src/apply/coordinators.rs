@@ -1,13 +1,13 @@
 //! Commands that register, fence and remove coordinators, and move their shards.
 
 use super::is_visible_ascii;
-use crate::metadata::command::{CoordinatorRef, Refusal, RegisterCoordinator, RenewShardLease, Response};
-use crate::metadata::image::{Endpoint, MetadataImage};
-use crate::metadata::limits::{MAX_COORDINATORS, MAX_RACK_LEN};
-use crate::metadata::shards::{CoordinatorRegistration, SHARDED_TOPICS, assign_shards, shards_of};
-use crate::{CoordinatorEpoch, CoordinatorId, ErrorCode};
+use crate::command::{CoordinatorRef, RegisterCoordinator, RenewShardLease, Response};
+use crate::image::MetadataImage;
+use crate::shards::{CoordinatorRegistration, SHARDED_TOPICS, assign_shards, shards_of};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use thalweg_types::limits::{MAX_COORDINATORS, MAX_RACK_LEN};
+use thalweg_types::{CoordinatorEpoch, CoordinatorId, Endpoint, ErrorCode, Refusal};
 
 pub(super) fn register(
     image: &mut MetadataImage,

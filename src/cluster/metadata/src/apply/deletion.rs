@@ -4,14 +4,15 @@ use super::partitions::check_room;
 use super::tier::mark_outdated;
 use super::topics::{self, check_topic_count};
 use super::{current_broker, is_active_in, put_changes, rules};
-use crate::metadata::command::{Refusal, Response, TopicRef};
-use crate::metadata::deleted::{DeletedTopic, Deletion, GracePeriod};
-use crate::metadata::election;
-use crate::metadata::image::{MetadataImage, PartitionImage, TopicImage};
-use crate::{
-    BrokerId, ErrorCode, LeaderEpoch, MetadataVersion, PartitionEpoch, PartitionId, TopicId, TopicName,
-};
+use crate::command::{Response, TopicRef};
+use crate::deleted::{DeletedTopic, Deletion, GracePeriod};
+use crate::election;
+use crate::image::{MetadataImage, PartitionImage, TopicImage};
 use std::sync::Arc;
+use thalweg_types::{
+    BrokerId, ErrorCode, LeaderEpoch, MetadataVersion, PartitionEpoch, PartitionId, Refusal, TopicId,
+    TopicName,
+};
 
 pub(super) fn change(image: &mut MetadataImage, command: &Deletion) -> Result<Response, Refusal> {
     match command {

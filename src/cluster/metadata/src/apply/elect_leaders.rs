@@ -1,15 +1,15 @@
 //! The command `ElectLeaders`: moves leaderships on request. The rules are in
-//! [`election`](crate::metadata::election).
+//! [`election`](crate::election).
 
 use super::{
     TopicChanges, existing_partition, existing_topic, find_changes, is_active_in, put_changes, rules,
 };
-use crate::metadata::command::{ElectLeaders, Refusal, Response};
-use crate::metadata::election::{self, Rules};
-use crate::metadata::image::{MetadataImage, PartitionImage, TopicImage};
-use crate::metadata::limits::MAX_ELECTIONS;
-use crate::{ErrorCode, PartitionId, TopicPartition};
+use crate::command::{ElectLeaders, Response};
+use crate::election::{self, Rules};
+use crate::image::{MetadataImage, PartitionImage, TopicImage};
 use std::collections::BTreeSet;
+use thalweg_types::limits::MAX_ELECTIONS;
+use thalweg_types::{ErrorCode, PartitionId, Refusal, TopicPartition};
 
 pub(super) fn elect(image: &mut MetadataImage, command: &ElectLeaders) -> Result<Response, Refusal> {
     if command.partitions.len() > MAX_ELECTIONS {
@@ -21,6 +21,9 @@ pub(super) fn elect(image: &mut MetadataImage, command: &ElectLeaders) -> Result
     let rule = |partition: &PartitionImage, topic: &TopicImage| {
         let rules = rules(image, topic, &active);
         if !command.unclean {
+            if image.is_slow(partition.preferred_leader()) {
+                return None;
+            }
             election::elect_preferred(partition, rules)
         } else if partition.is_online() {
             None

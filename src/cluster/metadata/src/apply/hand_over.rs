@@ -1,11 +1,11 @@
 //! The command that replaces leaders that are alive but cannot serve their partitions.
 
 use super::{TopicChanges, current_broker, existing_partition, is_active_in, put_changes, rules};
-use crate::ErrorCode;
-use crate::metadata::command::{BrokerRef, HandOver, HandOverPartitions, PartitionState, Refusal, Response};
-use crate::metadata::election::{self, Rules};
-use crate::metadata::image::MetadataImage;
-use crate::metadata::limits::MAX_PARTITION_CHANGES;
+use crate::command::{BrokerRef, HandOver, HandOverPartitions, PartitionState, Response};
+use crate::election::{self, Rules};
+use crate::image::MetadataImage;
+use thalweg_types::limits::MAX_PARTITION_CHANGES;
+use thalweg_types::{ErrorCode, Refusal};
 
 pub(super) fn hand_over(
     image: &mut MetadataImage,

@@ -4,14 +4,14 @@ mod topics;
 
 pub(super) use topics::{check_not_copied, check_not_read_only, release_if_orphaned, with_epochs};
 
-use crate::access::{AccessChange, AccessRule};
-use crate::metadata::command::{Refusal, Response};
-use crate::metadata::image::{MetadataImage, TopicImage};
-use crate::metadata::mirror::{
+use crate::command::Response;
+use crate::image::{MetadataImage, TopicImage};
+use crate::mirror::{
     MAX_MIRRORS, Mirror, MirrorChange, MirrorCommand, MirrorSpec, Pause, Phase, TopicMirror,
 };
-use crate::{ErrorCode, TopicName};
 use std::sync::Arc;
+use thalweg_types::access::{AccessChange, AccessRule};
+use thalweg_types::{ErrorCode, Refusal, TopicName};
 
 /// The longest name of a mirror, in bytes.
 const MAX_NAME_LEN: usize = 64;
@@ -33,6 +33,10 @@ fn apply(image: &mut MetadataImage, name: &str, change: &MirrorChange) -> Result
             if mirror.spec.source_cluster != spec.source_cluster {
                 return Err(refusal(format!("mirror {name} copies cluster {}", mirror.spec.source_cluster)));
             }
+            if mirror.spec.access != spec.access {
+                // The addresses belong to the listener that the old credentials were for.
+                mirror.source_brokers.clear();
+            }
             mirror.spec = Arc::clone(spec);
         }
         MirrorChange::SetPaused(is_paused) => {
@@ -52,6 +56,9 @@ fn apply(image: &mut MetadataImage, name: &str, change: &MirrorChange) -> Result
             changes.iter().try_for_each(|(id, change)| topics::change(image, name, *id, change))?;
         }
         MirrorChange::Rules { added, removed } => change_rules(image, name, added, removed)?,
+        MirrorChange::SetSourceBrokers(addresses) => {
+            existing(image, name)?.source_brokers.clone_from(addresses)
+        }
     }
     Ok(())
 }
@@ -79,6 +86,7 @@ fn create(image: &mut MetadataImage, name: &str, spec: &Arc<MirrorSpec>) -> Resu
         is_promoted: false,
         promoted: Arc::default(),
         rules: Arc::default(),
+        source_brokers: Vec::new(),
     };
     Arc::make_mut(&mut image.mirrors).mirrors.insert(name.to_owned(), Arc::new(mirror));
     Ok(())

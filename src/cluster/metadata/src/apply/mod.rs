@@ -18,17 +18,17 @@ mod tier;
 mod topics;
 
 use super::command::{
-    AllocateProducerIds, BrokerRef, Command, FinalizeFeatureLevel, InitCluster, ProducerIdBlock, Refusal,
-    Response,
+    AllocateProducerIds, BrokerRef, Command, FinalizeFeatureLevel, InitCluster, ProducerIdBlock, Response,
 };
 use super::election::Rules;
-use super::features::{self, TRANSACTIONS_LEVEL};
 use super::history;
-use super::image::{BrokerRegistration, FEATURE_LEVEL, MetadataImage, PartitionImage, TopicImage};
-use super::limits::{MAX_CLUSTER_ID_LEN, MAX_PRODUCER_ID_BLOCK};
+use super::image::{BrokerRegistration, MetadataImage, PartitionImage, TopicImage};
 use crate::access::AccessRestore;
-use crate::{BrokerId, ErrorCode, MetadataVersion, PartitionId, ProducerId, TopicName};
+use crate::{balancer_state, features};
 use std::sync::Arc;
+use thalweg_types::feature_level::{FEATURE_LEVEL, OWNERS_LEVEL, TRANSACTIONS_LEVEL};
+use thalweg_types::limits::{MAX_CLUSTER_ID_LEN, MAX_PRODUCER_ID_BLOCK};
+use thalweg_types::{BrokerId, ErrorCode, MetadataVersion, PartitionId, ProducerId, Refusal, TopicName};
 
 /// Applies the command at Raft index `index`. Deterministic: the same image and command give the same result
 /// on every machine.
@@ -42,10 +42,9 @@ pub fn apply(
     command: &Command,
 ) -> Result<Response, Refusal> {
     if index <= image.version {
-        return Err(Refusal::already_applied(index, image.version));
+        return Err(already_applied(index, image.version));
     }
     let before = std::mem::replace(&mut image.version, index);
-    command.check_level(image.feature_level)?;
     match command {
         Command::InitCluster(command) => init_cluster(image, command),
         _ if image.cluster_id.is_none() => Err(Refusal::new(
@@ -62,6 +61,8 @@ pub fn apply(
         Command::Deletion(command) => deletion::change(image, command),
         Command::Backup(command) => backup::change(image, command),
         Command::Mirror(command) => mirror::change(image, command),
+        Command::Balancer(change) => Ok(balancer_state::change(image, change)),
+        Command::SetSlowBrokers(ids) => Ok(brokers::set_slow(image, ids)),
         Command::CreatePartitions(command) => partitions::create(image, command),
         Command::AlterTopicConfig(command) => topics::alter_config(image, command),
         Command::AllocateProducerIds(command) => allocate_producer_ids(image, *command),
@@ -109,7 +110,7 @@ fn restore_access(
 fn finalize_level(image: &mut MetadataImage, command: &FinalizeFeatureLevel) -> Result<Response, Refusal> {
     let done = features::apply_level(image, command)?;
     history::choose_owners_key(image);
-    if image.feature_level >= features::OWNERS_LEVEL {
+    if image.feature_level >= OWNERS_LEVEL {
         image.access.respell(image.version);
     }
     // A topic of transactions that was restored below this level has no leases yet. Below the level, the
@@ -278,4 +279,8 @@ fn put_changes(image: &mut MetadataImage, changes: Vec<TopicChanges>) {
             }
         }
     }
+}
+
+fn already_applied(index: MetadataVersion, version: MetadataVersion) -> Refusal {
+    Refusal::new(ErrorCode::Internal, format!("the command of version {index} came after version {version}"))
 }

@@ -4,20 +4,20 @@ use super::coordinators::reassign_shards;
 use super::{
     TopicChanges, current_broker, existing_partition, existing_topic, is_active_in, put_changes, rules,
 };
-use crate::metadata::command::{
-    AlterPartition, AlterPartitions, BrokerRef, CreatePartitions, IsrChange, PartitionState, Refusal,
-    Response,
+use crate::balancer_state::Shortage;
+use crate::command::{
+    AlterPartition, AlterPartitions, BrokerRef, CreatePartitions, IsrChange, PartitionState, Response,
 };
-use crate::metadata::election;
-use crate::metadata::image::{MetadataImage, PartitionImage, TopicImage};
-use crate::metadata::limits::{
-    MAX_PARTITION_CHANGES, MAX_PARTITIONS_PER_TOPIC, MAX_REPLICATION_FACTOR, sizes_at,
-};
-use crate::metadata::placement::{Candidate, Placer};
-use crate::planted::{Bug, planted};
-use crate::{BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch};
+use crate::election;
+use crate::image::{MetadataImage, PartitionImage, TopicImage};
+use crate::placement::{Candidate, Placer};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use thalweg_types::limits::{
+    MAX_PARTITION_CHANGES, MAX_PARTITIONS_PER_TOPIC, MAX_REPLICATION_FACTOR, sizes_at,
+};
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::{BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, Refusal};
 
 pub(super) fn create(image: &mut MetadataImage, command: &CreatePartitions) -> Result<Response, Refusal> {
     super::mirror::check_not_read_only(existing_topic(image, &command.name, "topic")?)?;
@@ -196,7 +196,8 @@ pub(super) fn check_room(image: &MetadataImage, added: usize, field: &str) -> Re
     Err(Refusal::field(ErrorCode::InvalidPartitions, field, message))
 }
 
-/// Chooses the replicas of new partitions: spread evenly over the active brokers.
+/// Chooses the replicas of new partitions: spread evenly over the active brokers. Brokers that are short of disk space
+/// only get replicas if there are too few others.
 pub(super) fn choose_replicas(
     image: &MetadataImage,
     partitions: usize,
@@ -205,7 +206,7 @@ pub(super) fn choose_replicas(
     last_leader: Option<BrokerId>,
 ) -> Result<Vec<Vec<BrokerId>>, Refusal> {
     let receivers = image.brokers().filter(|broker| broker.takes_replicas());
-    let candidates: Vec<Candidate<'_>> =
+    let mut candidates: Vec<Candidate<'_>> =
         receivers.map(|broker| Candidate { id: broker.id, rack: broker.rack.as_deref() }).collect();
     if replication_factor > candidates.len() {
         let message = match candidates.len() {
@@ -221,8 +222,19 @@ pub(super) fn choose_replicas(
         };
         return Err(Refusal::field(ErrorCode::InvalidReplicationFactor, "replication_factor", message));
     }
+    let shortage = |id: BrokerId| image.balancer.short_of_space.get(&id).copied();
+    let mut shortages: Vec<Option<Shortage>> = candidates.iter().map(|one| shortage(one.id)).collect();
+    shortages.sort_unstable();
+    let worst_needed = shortages.iter().take(replication_factor).max().copied().flatten();
+    candidates.retain(|one| shortage(one.id) <= worst_needed);
     let mut placer = Placer::new(&candidates, seed, last_leader);
-    Ok((0..partitions).map(|_| placer.place(replication_factor)).collect())
+    let place = |_| {
+        let mut replicas = placer.place(replication_factor);
+        // A broker that refuses records cannot lead.
+        replicas.sort_by_key(|id| shortage(*id) == Some(Shortage::Full));
+        replicas
+    };
+    Ok((0..partitions).map(place).collect())
 }
 
 /// Checks replicas that the caller has chosen.

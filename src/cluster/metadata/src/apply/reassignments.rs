@@ -2,12 +2,12 @@
 //! automatically, with the ISR change that adds the last new replica.
 
 use super::{TopicChanges, existing_partition, existing_topic, is_active_in, put_changes, rules};
-use crate::metadata::command::{PartitionMove, ReassignPartitions, Refusal, Response};
-use crate::metadata::election;
-use crate::metadata::image::{MetadataImage, PartitionImage};
-use crate::metadata::limits::{MAX_PARTITION_CHANGES, MAX_REPLICATION_FACTOR};
-use crate::{BrokerId, ErrorCode};
+use crate::command::{PartitionMove, ReassignPartitions, Response};
+use crate::election;
+use crate::image::{MetadataImage, PartitionImage};
 use std::collections::BTreeSet;
+use thalweg_types::limits::{MAX_PARTITION_CHANGES, MAX_REPLICATION_FACTOR};
+use thalweg_types::{BrokerId, ErrorCode, Refusal};
 
 pub(super) fn reassign(image: &mut MetadataImage, command: &ReassignPartitions) -> Result<Response, Refusal> {
     if command.moves.len() > MAX_PARTITION_CHANGES {

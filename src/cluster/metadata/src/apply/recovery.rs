@@ -12,21 +12,19 @@ use super::partitions::{check_room, check_total};
 use super::tier::mark_outdated;
 use super::topics::{check_level, check_topic_count, config_refusal, normalized};
 use super::{TopicChanges, find_changes, is_active_in, put_changes, rules};
-use crate::config::TopicConfig;
-use crate::metadata::command::{
-    BeginRecovery, ElectRecovered, Recovery, RefreshedConfig, Refusal, Response, RestoreTopic,
-};
-use crate::metadata::election::finish;
-use crate::metadata::features::RECOVERY_ENDS_REASSIGNMENTS_LEVEL;
-use crate::metadata::image::{MetadataImage, PartitionImage, TopicImage};
-use crate::metadata::limits::{MAX_PARTITION_CHANGES, MAX_REPLICATION_FACTOR};
-use crate::metadata::shards::ShardLease;
-use crate::{
-    BrokerId, ErrorCode, LeaderEpoch, MetadataVersion, PartitionEpoch, ProducerEpoch, ProducerId, TopicId,
-    TopicPartition,
-};
+use crate::command::{BeginRecovery, ElectRecovered, Recovery, RefreshedConfig, Response, RestoreTopic};
+use crate::election::finish;
+use crate::image::{MetadataImage, PartitionImage, TopicImage};
+use crate::shards::ShardLease;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use thalweg_types::config::TopicConfig;
+use thalweg_types::feature_level::RECOVERY_ENDS_REASSIGNMENTS_LEVEL;
+use thalweg_types::limits::{MAX_PARTITION_CHANGES, MAX_REPLICATION_FACTOR};
+use thalweg_types::{
+    BrokerId, ErrorCode, LeaderEpoch, MetadataVersion, PartitionEpoch, ProducerEpoch, ProducerId, Refusal,
+    TopicId, TopicPartition,
+};
 
 pub(super) fn recover(image: &mut MetadataImage, command: &Recovery) -> Result<Response, Refusal> {
     match command {

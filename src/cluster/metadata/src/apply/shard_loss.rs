@@ -1,11 +1,12 @@
-//! Notes that the log of a shard may have lost records, so that brokers restore its saved state (ADR 55).
+//! Notes that the log of a shard may have lost records, so that brokers restore its saved state
+//! (design/tiering.md).
 
 use super::TopicChanges;
-use crate::metadata::features::SHARD_LOSS_LEVEL;
-use crate::metadata::image::{MetadataImage, PartitionImage};
-use crate::metadata::shards::{SAVED_TOPICS, ShardLease, shards_of};
-use crate::{PartitionId, TopicName, TopicPartition};
+use crate::image::{MetadataImage, PartitionImage};
+use crate::shards::{SAVED_TOPICS, ShardLease, shards_of};
 use std::sync::Arc;
+use thalweg_types::feature_level::SHARD_LOSS_LEVEL;
+use thalweg_types::{PartitionId, TopicName, TopicPartition};
 
 /// Notes a possible loss, if the partition is a shard with saved state. Also renews its lease, so that only a
 /// coordinator that knows of the loss can write to the log.

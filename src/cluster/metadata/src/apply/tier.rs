@@ -4,13 +4,13 @@ use super::topics::{self, config_refusal};
 use super::{
     TopicChanges, awaited_offsets, current_broker, existing_partition, find_changes_of, put_changes,
 };
-use crate::ErrorCode;
-use crate::config::ConfigError;
-use crate::metadata::command::{CreateTopic, PlacementSpec, Refusal, Response};
-use crate::metadata::image::{MetadataImage, PartitionImage, TopicImage};
-use crate::metadata::tier::{PartitionLeader, TierChange, TierState};
-use crate::{LeaderEpoch, Offset, PartitionEpoch};
+use crate::command::{CreateTopic, PlacementSpec, Response};
+use crate::image::{MetadataImage, PartitionImage, TopicImage};
+use crate::tier::{PartitionLeader, TierChange};
 use std::sync::Arc;
+use thalweg_types::config::ConfigError;
+use thalweg_types::tier::TierState;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionEpoch, Refusal};
 
 pub(super) fn change(image: &mut MetadataImage, change: &TierChange) -> Result<Response, Refusal> {
     match change {

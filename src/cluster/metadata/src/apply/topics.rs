@@ -5,19 +5,19 @@ use super::coordinators::reassign_shards;
 use super::mirror::{check_not_copied, with_epochs};
 use super::partitions::{check_assignments, check_room, check_total, choose_replicas, new_partition};
 use super::{existing_topic, find_changes_of, is_active_in, put_changes, rules};
-use crate::config::{self, ConfigError, Overrides, TopicConfig};
-use crate::metadata::backup::Restoring;
-use crate::metadata::command::{
-    AlterTopicConfig, CreateTopic, DeleteTopic, PlacementSpec, Refusal, Response, TopicRef,
-};
-use crate::metadata::election;
-use crate::metadata::image::{MetadataImage, PartitionImage, TopicImage};
-use crate::metadata::limits::{
+use crate::backup::Restoring;
+use crate::command::{AlterTopicConfig, CreateTopic, DeleteTopic, PlacementSpec, Response, TopicRef};
+use crate::election;
+use crate::image::{MetadataImage, PartitionImage, TopicImage};
+use crate::shards::FIXED_SETTINGS;
+use std::sync::Arc;
+use thalweg_types::config::{self, ConfigError, Overrides, TopicConfig};
+use thalweg_types::feature_level::HISTORY_LEVEL;
+use thalweg_types::internal_topics::{DELAYED_TOPIC, SCHEMAS_TOPIC};
+use thalweg_types::limits::{
     MAX_CONFIG_ENTRIES, MAX_CONFIG_KEY_LEN, MAX_REPLICATION_FACTOR, MAX_TOPICS_TO_PURGE, sizes_at,
 };
-use crate::metadata::shards::{DELAYED_TOPIC, FIXED_SETTINGS, SCHEMAS_TOPIC};
-use crate::{ErrorCode, MetadataVersion, TopicId};
-use std::sync::Arc;
+use thalweg_types::{ErrorCode, MetadataVersion, Refusal, TopicId};
 
 pub(super) fn create(image: &mut MetadataImage, command: &CreateTopic) -> Result<Response, Refusal> {
     if !image.topics.contains_key(&command.name) {
@@ -186,7 +186,7 @@ pub(super) fn reconfigure(
     }
 
     // Older voters would not store this field.
-    let configured = if image.feature_level >= 3 { image.version } else { before.configured };
+    let configured = if image.feature_level >= HISTORY_LEVEL { image.version } else { before.configured };
     let (overrides, config) = (Arc::new(overrides), Arc::new(config));
     let after = TopicImage { overrides, config, configured, ..before.as_ref().clone() };
     let switches_tier = after.config.remote_storage_enable != before.config.remote_storage_enable;
@@ -217,7 +217,7 @@ pub(super) fn check_topic_count(image: &MetadataImage) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::PolicyViolation, message))
 }
 
-/// Refuses the settings that older controllers refuse, while the cluster may have such controllers.
+/// Refuses the settings that the feature level does not have. Raft logs contain such refused commands.
 pub(super) fn check_level(image: &MetadataImage, settings: &Overrides, field: &str) -> Result<(), Refusal> {
     let mut levels = settings.iter().map(|(key, value)| (key, value, config::level_of(key, value)));
     let Some((key, value, level)) = levels.find(|(.., level)| image.feature_level < *level) else {

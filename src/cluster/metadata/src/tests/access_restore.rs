@@ -1,8 +1,10 @@
 //! Tests the restore of users, tokens, rules, roles and quotas from a broker's saved metadata.
 
 use super::*;
-use crate::access::*;
-use crate::metadata::codec::{decode_image, encode_command, encode_image};
+use crate::access::AccessRestore;
+use crate::codec::{decode_image, encode_command, encode_image};
+use thalweg_types::access::AccessChange;
+use thalweg_types::access::*;
 
 fn token(id: u64) -> Token {
     Token {
@@ -133,7 +135,7 @@ fn parts_fit_into_commands_arrive_in_order_and_survive_a_snapshot() {
     lost.run(Command::ChangeAccess(vec![rule("*", false), rule("secret", true)])).unwrap();
     assert_eq!(lost.image.access().parts()[0][..2], [rule("secret", true), rule("*", false)]);
     let [first, last] = <[Command; 2]>::try_from(parts(&lost)).unwrap();
-    assert!(encode_command(&first).unwrap().len() < crate::metadata::codec::MAX_COMMAND_BYTES / 2);
+    assert!(encode_command(&first).unwrap().len() < crate::codec::MAX_COMMAND_BYTES / 2);
 
     let mut restored = founded(2);
     restored.begin_restore(&lost, false).unwrap();

@@ -1,8 +1,8 @@
 //! The steps of a restore from a backup.
 
 use super::*;
-use crate::metadata::backup::{BackupChange, RestoreScope, RestoreSpec, RestoreStep, Restoring};
-use crate::metadata::codec::{decode_command, decode_image, encode_command, encode_image};
+use crate::backup::{BackupChange, RestoreScope, RestoreSpec, RestoreStep, Restoring};
+use crate::codec::{decode_command, decode_image, encode_command, encode_image};
 
 const ID: u64 = 7;
 

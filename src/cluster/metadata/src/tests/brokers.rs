@@ -134,7 +134,7 @@ fn leaderships_follow_the_brokers_that_live() {
 #[test]
 fn below_its_level_the_default_of_in_sync_replicas_makes_no_replica_eligible() {
     let mut cluster = Cluster::with_brokers(&[1, 2, 3]);
-    cluster.image.feature_level = crate::metadata::features::MIN_INSYNC_LEVEL - 1;
+    cluster.image.feature_level = thalweg_types::feature_level::MIN_INSYNC_LEVEL - 1;
     cluster.run(create("a", explicit(&[&[1, 2, 3]]))).unwrap();
     for id in [1, 2, 3] {
         cluster.fence(id);

@@ -102,7 +102,7 @@ fn catalogue_10_the_last_replica_in_sync_loses_its_power() {
 /// snapshot and from the commands after it.
 #[test]
 fn t17_no_producer_id_is_given_twice_when_the_controller_changes() {
-    use crate::metadata::codec::{decode_image, encode_image};
+    use crate::codec::{decode_image, encode_image};
     let mut cluster = Cluster::with_brokers(&[1, 2]);
     let allocate = |cluster: &mut Cluster, broker| {
         let command =

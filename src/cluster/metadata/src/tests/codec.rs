@@ -1,7 +1,7 @@
 //! Tests of the encodings in the Raft log and in snapshots.
 
 use super::*;
-use crate::metadata::codec::*;
+use crate::codec::*;
 
 fn sample() -> MetadataImage {
     let mut cluster = Cluster::with_brokers(&[0, 1, 2]);

@@ -1,12 +1,12 @@
 //! Checks which replicas have all committed records. Brokers with simulated logs run against the metadata, in
 //! random histories of crashes, power losses, lost disks, delayed metadata and delayed requests. Leaders and
-//! followers follow the rules of [`crate::replication`], each with the image that it has seen. Every leader
+//! followers follow the rules of [`thalweg_types::replication`], each with the image that it has seen. Every leader
 //! that is elected by a clean election must have every committed record.
 
 use super::*;
-use crate::replication::{ReplicaProgress, high_watermark, may_commit, may_join_isr};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
+use thalweg_types::replication::{ReplicaProgress, high_watermark, may_commit, may_join_isr};
 
 const BROKERS: i32 = 5;
 

@@ -1,12 +1,13 @@
 //! Tests of coordinators: registration, failure, and the assignment of shards.
 
 use super::*;
-use crate::group::OFFSETS_TOPIC;
-use crate::metadata::codec::{decode_command, decode_image, encode_command, encode_image};
-use crate::metadata::features::{TRANSACTIONS_LEVEL, finalize};
-use crate::metadata::shards::{TRANSACTIONS_TOPIC, assign_shards, is_reserved};
+use crate::codec::{decode_command, decode_image, encode_command, encode_image};
+use crate::features::finalize;
+use crate::shards::assign_shards;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
+use thalweg_types::feature_level::TRANSACTIONS_LEVEL;
+use thalweg_types::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_reserved};
 
 pub(super) fn coordinator(id: i32, incarnation: u8) -> RegisterCoordinator {
     RegisterCoordinator {
@@ -483,10 +484,6 @@ fn a_lease_can_be_renewed_above_the_epochs_of_lost_metadata() {
     // An older controller cannot read the field, so it is only there when it is needed.
     let plain = encode_command(&renew(&cluster, 0)).unwrap();
     assert!(!plain.windows(5).any(|window| window == b"above"));
-    assert_eq!(
-        [renew(&cluster, 0), renew(&cluster, 1)].map(|one| one.needs_level()),
-        [2, TRANSACTIONS_LEVEL]
-    );
     let command = renew(&cluster, 57);
     assert_eq!(decode_command(&encode_command(&command).unwrap()), Ok(command));
 }

@@ -1,9 +1,9 @@
 //! Deleted topics: the grace period, undelete and purge.
 
 use super::*;
-use crate::metadata::codec::{decode_image, encode_image};
-use crate::metadata::deleted::{Deletion, GracePeriod};
-use crate::metadata::limits::{MAX_DELETED_PARTITIONS, MAX_PARTITIONS_PER_TOPIC};
+use crate::codec::{decode_image, encode_image};
+use crate::deleted::{Deletion, GracePeriod};
+use thalweg_types::limits::{MAX_DELETED_PARTITIONS, MAX_PARTITIONS_PER_TOPIC};
 
 fn delete(topic: &str) -> Command {
     Command::Deletion(Deletion::Begin { name: name(topic), grace: GracePeriod::default() })
@@ -127,9 +127,4 @@ fn above_the_limit_the_oldest_topic_is_purged() {
     }
     assert_eq!(cluster.image.deleted_topics().len(), count);
     assert!(cluster.image.topics_to_purge().contains(&topic_id("t")));
-}
-
-#[test]
-fn older_controllers_never_get_the_commands() {
-    assert!(delete("t").check_level(18).is_err());
 }

@@ -1,7 +1,7 @@
 //! Tests of the election counters.
 
 use super::*;
-use crate::metadata::election_count::{Elections, elections};
+use crate::election_count::{Elections, elections};
 
 fn counted(cluster: &mut Cluster, step: impl FnOnce(&mut Cluster)) -> (u64, u64) {
     let before = cluster.image.clone();

@@ -2,9 +2,10 @@
 
 use super::coordinators::coordinator;
 use super::*;
-use crate::metadata::codec::*;
-use crate::metadata::features::*;
-use crate::metadata::image::FEATURE_LEVEL;
+use crate::codec::*;
+use crate::features::finalize;
+use thalweg_types::feature_level::FEATURE_LEVEL;
+use thalweg_types::feature_level::*;
 
 const REFUSED: ErrorCode = ErrorCode::IncompatibleFeatureLevel;
 
@@ -73,28 +74,34 @@ fn a_level_is_never_lowered_nor_raised_beyond_what_is_known() {
 
 #[test]
 fn a_command_waits_for_its_level() {
-    let everything_old = Command::DrainBroker(DrainBroker { id: BrokerId(1), cancel: false });
-    assert!(everything_old.check_level(1).is_ok());
-    let raise = finalize(&MetadataImage::new(), 2);
-    assert!(raise.check_level(1).is_ok(), "it comes before what it brings");
-    for level in 1..=FEATURE_LEVEL {
-        assert!(raise.needs_level() <= level);
-    }
-    assert_eq!(LEVEL_DESCRIPTIONS.len(), usize::from(FEATURE_LEVEL));
+    let drain = Command::DrainBroker(DrainBroker { id: BrokerId(1), cancel: false });
+    assert!(drain.check_level(1).is_ok());
+    let raise = finalize(&MetadataImage::new(), MIN_SERVING_LEVEL);
+    assert!(raise.check_level(1).is_ok(), "it comes before the level that it sets");
+    let skip = Command::SkipProducerIds(5);
+    assert_eq!(skip.check_level(MIN_SERVING_LEVEL - 1).unwrap_err().code, ErrorCode::ControllerNotAvailable);
+    assert!(skip.check_level(MIN_SERVING_LEVEL).is_ok());
+}
+
+#[test]
+fn a_command_of_an_earlier_version_is_replayed_at_its_own_level() {
+    let mut cluster = at_level_1();
+    cluster.run(finalize(&cluster.image, 13)).unwrap();
+    cluster.run(Command::SkipProducerIds(5)).unwrap();
+    assert_eq!(cluster.image.next_producer_id(), 5);
 }
 
 #[test]
 fn a_process_is_admitted_if_it_supports_the_level() {
     let levels = |min, max| FeatureLevels { min, max };
-    assert_eq!(FeatureLevels::from_reported(0, 0), Some(FeatureLevels::NOT_REPORTED));
     assert_eq!(FeatureLevels::from_reported(1, 3), Some(levels(1, 3)));
     assert_eq!(
-        [(2, 1), (0, 2), (1, 65_536)].map(|(min, max)| FeatureLevels::from_reported(min, max)),
-        [None; 3]
+        [(0, 0), (2, 1), (0, 2), (1, 65_536)].map(|(min, max)| FeatureLevels::from_reported(min, max)),
+        [None; 4]
     );
     assert!(FeatureLevels::SUPPORTED.admit("broker 1", FEATURE_LEVEL).is_ok());
-    assert!(FeatureLevels::NOT_REPORTED.admit("controller 1", 0).is_ok(), "not founded yet");
-    let old = FeatureLevels::NOT_REPORTED.admit("broker 1", 2).unwrap_err();
+    assert!(levels(1, 1).admit("controller 1", 0).is_ok(), "not founded yet");
+    let old = levels(1, 1).admit("broker 1", 2).unwrap_err();
     assert_eq!(old.code, REFUSED);
     assert_eq!(
         old.message,

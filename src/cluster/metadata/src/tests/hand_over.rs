@@ -1,7 +1,7 @@
 //! Tests of handing over partitions that a live leader cannot serve.
 
 use super::*;
-use crate::metadata::codec::{decode_command, encode_command};
+use crate::codec::{decode_command, encode_command};
 
 /// Two partitions on three brokers, with min.insync.replicas 2.
 fn cluster() -> Cluster {
@@ -72,11 +72,10 @@ fn a_hand_over_never_loses_records() {
 }
 
 #[test]
-fn a_hand_over_needs_the_feature_level_and_the_current_epoch() {
+fn a_hand_over_needs_the_current_epoch() {
     let mut cluster = cluster();
     let command = HandOverPartitions { broker: cluster.broker(1), partitions: vec![one(&cluster, 0, &[2])] };
     let command = Command::HandOverPartitions(command);
-    assert!(command.check_level(2).is_err() && command.check_level(3).is_ok());
     assert_eq!(decode_command(&encode_command(&command).unwrap()), Ok(command.clone()));
     cluster.start(1, 2);
     assert_eq!(cluster.refused(command).0, ErrorCode::StaleBrokerEpoch);

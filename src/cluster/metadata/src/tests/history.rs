@@ -1,9 +1,9 @@
 //! Tests that metadata which has gone back in time is detected at any version.
 
 use super::*;
-use crate::metadata::codec::{decode_image, encode_image};
-use crate::metadata::limits::MAX_LEADERSHIPS;
+use crate::codec::{decode_image, encode_image};
 use Continuity::*;
+use thalweg_types::limits::MAX_LEADERSHIPS;
 
 impl Cluster {
     /// A controller becomes the leader.

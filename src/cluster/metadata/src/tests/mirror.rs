@@ -1,12 +1,13 @@
 //! The states of mirrors and of their topics.
 
 use super::*;
-use crate::metadata::codec::{decode_command, decode_image, encode_command, encode_image};
-use crate::metadata::mirror::{
-    MirrorChange, MirrorCommand, MirrorSpec, Phase, Promotion, REPLACED_BY, SourceAccess, SourceLogin,
-    Successor, TopicChange, TopicMirror,
+use crate::codec::{decode_command, decode_image, encode_command, encode_image};
+use crate::mirror::{
+    MirrorChange, MirrorCommand, MirrorSpec, Phase, Promotion, SourceAccess, SourceLogin, TopicChange,
+    TopicMirror,
 };
 use std::sync::Arc;
+use thalweg_types::successor::{REPLACED_BY, Successor};
 
 fn command(change: MirrorChange) -> Command {
     Command::Mirror(MirrorCommand { mirror: "m".to_owned(), change })

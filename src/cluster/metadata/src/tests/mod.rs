@@ -3,6 +3,7 @@
 mod access_restore;
 mod backup;
 mod balance;
+mod balancer_state;
 mod brokers;
 mod catalogue;
 mod codec;
@@ -19,6 +20,7 @@ mod properties;
 mod readiness;
 mod reassignments;
 mod recovery;
+mod repair;
 mod shard_loss;
 mod successors;
 mod tier;
@@ -26,8 +28,8 @@ mod topics;
 
 use super::command::*;
 use super::*;
-use crate::config::Overrides;
-use crate::*;
+use thalweg_types::config::Overrides;
+use thalweg_types::*;
 
 /// An image with helper functions for tests. Every helper applies commands.
 pub(super) struct Cluster {
@@ -169,7 +171,7 @@ impl Cluster {
 pub(super) fn init(id: &str) -> Command {
     Command::InitCluster(InitCluster {
         cluster_id: ClusterId(id.into()),
-        feature_level: image::FEATURE_LEVEL,
+        feature_level: thalweg_types::feature_level::FEATURE_LEVEL,
     })
 }
 

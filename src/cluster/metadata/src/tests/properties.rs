@@ -3,7 +3,7 @@
 
 use super::coordinators::{coordinator, offsets_topic, transactions_topic};
 use super::*;
-use crate::metadata::codec::{decode_command, decode_image, encode_command, encode_image};
+use crate::codec::{decode_command, decode_image, encode_command, encode_image};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 

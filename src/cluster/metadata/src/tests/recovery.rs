@@ -2,10 +2,10 @@
 
 use super::coordinators::{coordinator, offsets_topic};
 use super::*;
-use crate::group::OFFSETS_TOPIC;
-use crate::metadata::recovery::{Choice, ElectionConditions, ReplicaState, SKIPPED_EPOCHS, choose};
+use crate::recovery::{Choice, ElectionConditions, ReplicaState, SKIPPED_EPOCHS, choose};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
 
 fn begin(outdated: MetadataVersion, parted: MetadataVersion) -> BeginRecovery {
     BeginRecovery { outdated, parted, skip_producer_ids: 1 << 32, configs: Vec::new() }

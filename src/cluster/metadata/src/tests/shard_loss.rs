@@ -2,11 +2,10 @@
 
 use super::coordinators::{coordinator, offsets_topic};
 use super::*;
-use crate::group::OFFSETS_TOPIC;
-use crate::metadata::codec::{decode_image, encode_image};
-use crate::metadata::features::SHARD_LOSS_LEVEL;
-use crate::metadata::shards::SCHEMAS_TOPIC;
-use crate::metadata::tier::TierChange;
+use crate::codec::{decode_image, encode_image};
+use crate::tier::TierChange;
+use thalweg_types::feature_level::SHARD_LOSS_LEVEL;
+use thalweg_types::internal_topics::{OFFSETS_TOPIC, SCHEMAS_TOPIC};
 
 fn create_registry(cluster: &mut Cluster) {
     let registry = CreateTopic { internal: true, ..topic(SCHEMAS_TOPIC, explicit(&[&[1, 2]]), &[]) };

@@ -2,7 +2,7 @@
 //! with any combination of failures.
 
 use super::*;
-use crate::metadata::successors::*;
+use crate::successors::*;
 use proptest::prelude::*;
 
 /// One partition on brokers 1, 2 and 3, with min.insync.replicas 2.
@@ -21,7 +21,7 @@ fn reports(texts: &[&str]) -> BrokerReports {
         let (id, full) = well.split_once(' ').unwrap_or((well, ""));
         let broker = |text: &str| BrokerId(text.parse().unwrap());
         let unreachable = unreachable.split_whitespace().map(broker).collect();
-        (broker(id), BrokerReport { has_full_disk: full == "full", unreachable })
+        (broker(id), BrokerReport { has_full_disk: full == "full", unreachable, ..BrokerReport::default() })
     };
     texts.iter().map(report).collect()
 }
@@ -138,7 +138,7 @@ proptest! {
             .map(|id| {
                 let unreachable = cut[id].iter().copied().filter(|other| *other != id as i32);
                 let unreachable = unreachable.map(BrokerId).collect();
-                (BrokerId(id as i32), BrokerReport { has_full_disk: full[id], unreachable })
+                (BrokerId(id as i32), BrokerReport { has_full_disk: full[id], unreachable, ..BrokerReport::default() })
             })
             .collect();
         let moves = settle(&mut cluster, &reports);

@@ -1,7 +1,8 @@
 //! The commands about records in the object store.
 
 use super::*;
-use crate::metadata::tier::{ManifestId, PartitionLeader, TierChange, TierState};
+use crate::tier::{PartitionLeader, TierChange};
+use thalweg_types::tier::{ManifestId, TierState};
 
 const ENABLED: [(&str, &str); 1] = [("remote.storage.enable", "true")];
 
@@ -47,8 +48,8 @@ fn only_the_present_leader_commits_and_only_on_top_of_the_last_manifest() {
     assert_eq!(cluster.refused(commit(first, 2)).0, ErrorCode::FencedLeaderEpoch);
     cluster.run(commit(leader(&cluster), 2)).unwrap();
     assert_eq!(partition(&cluster).tier.as_deref(), Some(&uploaded(2)));
-    let stored = crate::metadata::codec::encode_image(&cluster.image);
-    assert_eq!(crate::metadata::codec::decode_image(&stored).unwrap(), cluster.image);
+    let stored = crate::codec::encode_image(&cluster.image);
+    assert_eq!(crate::codec::decode_image(&stored).unwrap(), cluster.image);
 }
 
 #[test]
@@ -78,11 +79,10 @@ fn a_restored_topic_awaits_its_offsets_also_in_a_snapshot() {
     let mut cluster = Cluster::with_brokers(&[1]);
     let topic = topic("t", counts(1, 1), &ENABLED);
     cluster.run(Command::Tier(TierChange::Restore { topic, partitions: vec![uploaded(1)] })).unwrap();
-    let stored = crate::metadata::codec::encode_image(&cluster.image);
-    assert!(crate::metadata::codec::decode_image(&stored).unwrap().topic("t").unwrap().awaits_offsets);
+    let stored = crate::codec::encode_image(&cluster.image);
+    assert!(crate::codec::decode_image(&stored).unwrap().topic("t").unwrap().awaits_offsets);
 
     let restored = Command::Tier(TierChange::OffsetsRestored(topic_id("t")));
-    assert!(restored.check_level(18).is_err());
     cluster.run(restored).unwrap();
     assert!(!cluster.image.topic("t").unwrap().awaits_offsets);
 }

@@ -1,8 +1,8 @@
 //! Tests of topics: creation, more partitions, configuration, deletion and lookup.
 
 use super::*;
-use crate::metadata::features::LARGE_CLUSTERS_LEVEL;
-use crate::metadata::limits::*;
+use thalweg_types::feature_level::LARGE_CLUSTERS_LEVEL;
+use thalweg_types::limits::*;
 
 #[test]
 fn a_topic_is_created_with_even_leaders() {

@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::metadata::tier::ManifestId;
-use thalweg_core::{ErrorCode, Offset, PartitionId, TopicId};
 use thalweg_proto::ApiError;
+use thalweg_types::tier::ManifestId;
+use thalweg_types::{ErrorCode, Offset, PartitionId, TopicId};
 use tokio::sync::{Notify, oneshot};
 
 /// The least time between a failure and the next attempt.

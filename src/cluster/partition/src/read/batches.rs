@@ -3,10 +3,10 @@
 use super::Read;
 use crate::replicas::Partition;
 use bytes::{Bytes, BytesMut};
-use thalweg_core::batch::{BatchHeader, BatchIter, empty_batch};
-use thalweg_core::stored_read::Ends;
-use thalweg_core::{LeaderEpoch, Offset, ProducerId};
 use thalweg_log::{LogRead, ReadBound};
+use thalweg_types::batch::{BatchHeader, BatchIter, empty_batch};
+use thalweg_types::stored_read::Ends;
+use thalweg_types::{LeaderEpoch, Offset, ProducerId};
 
 /// How many reads of the log one call makes if there is no record for the reader.
 const MAX_EMPTY_READS: usize = 64;
@@ -95,11 +95,13 @@ pub(super) fn collect<E>(
 /// Makes [`Batches`] from reads of a log.
 ///
 /// A reader of stored batches gets none without records, because some of Kafka's clients stop at them or go back.
-/// It gets one only if there is nothing else. Then the other clients need it to reach the end.
+/// It gets one only if there is nothing else. Then the other clients need it to reach the end. A batch that is for one
+/// queue counts as one without records.
 pub(crate) struct Collector {
     /// Where the next read begins.
     pub at: Offset,
     bound: ReadBound,
+    with_redriven_jobs: bool,
     log_start: Offset,
     last_epoch: LeaderEpoch,
     last_empty: Option<BatchHeader>,
@@ -107,16 +109,29 @@ pub(crate) struct Collector {
 }
 
 impl Collector {
-    pub fn new(Read { from, bound, .. }: Read, log_start: Offset) -> Collector {
-        Collector { at: from, bound, log_start, last_epoch: LeaderEpoch::NONE, last_empty: None, reads: 0 }
+    pub fn new(Read { from, bound, with_redriven_jobs, .. }: Read, log_start: Offset) -> Collector {
+        Collector {
+            at: from,
+            bound,
+            with_redriven_jobs,
+            log_start,
+            last_epoch: LeaderEpoch::NONE,
+            last_empty: None,
+            reads: 0,
+        }
     }
 
     /// Takes the next read. `None` if another one is needed.
     pub fn add(&mut self, mut read: LogRead) -> Option<Batches> {
         let is_cut = cut_at_lost_marker(&mut read);
+        let hides_jobs = !self.with_redriven_jobs;
+        let is_hidden = |header: &BatchHeader| hides_jobs && header.attributes.is_for_one_queue();
         let mut pieces = match self.bound.hides() {
-            true => Vec::from_iter(Some(std::mem::take(&mut read.data)).filter(|data| !data.is_empty())),
-            false => without_empty_batches(&read.data, &mut self.last_empty),
+            true => joined(runs_without(&read.data, is_hidden, &mut None)),
+            false => {
+                let is_empty = |header: &BatchHeader| header.record_count == 0 || is_hidden(header);
+                runs_without(&read.data, is_empty, &mut self.last_empty)
+            }
         };
         (self.last_epoch, self.reads) = (self.last_epoch.max(read.last_epoch), self.reads + 1);
         let LogRead { high_watermark, last_stable_offset, next_offset, .. } = read;
@@ -147,13 +162,22 @@ fn count_records(batches: &[u8]) -> u64 {
     BatchIter::new(batches).flatten().map(|batch| u64::from(batch.header.record_count.unsigned_abs())).sum()
 }
 
-/// The runs of batches that have records. `last_empty` gets the header of the last batch that has none.
-fn without_empty_batches(batches: &Bytes, last_empty: &mut Option<BatchHeader>) -> Vec<Bytes> {
+/// Makes one piece of several.
+fn joined(pieces: Vec<Bytes>) -> Vec<Bytes> {
+    if pieces.len() > 1 { vec![pieces.concat().into()] } else { pieces }
+}
+
+/// The runs of batches between those that are left out. `last_left_out` gets the header of the last of these.
+fn runs_without(
+    batches: &Bytes,
+    is_left_out: impl Fn(&BatchHeader) -> bool,
+    last_left_out: &mut Option<BatchHeader>,
+) -> Vec<Bytes> {
     let (mut runs, mut start, mut end) = (Vec::new(), 0, 0);
     for header in BatchIter::new(batches).flatten().map(|batch| batch.header) {
-        if header.record_count == 0 {
+        if is_left_out(&header) {
             runs.extend((start < end).then(|| batches.slice(start..end)));
-            (start, *last_empty) = (end + header.size(), Some(header));
+            (start, *last_left_out) = (end + header.size(), Some(header));
         }
         end += header.size();
     }

@@ -4,11 +4,11 @@ use super::tier::{uploaded, within_time_limit};
 use crate::errors;
 use crate::replicas::Partition;
 use std::sync::Arc;
-use thalweg_core::{Offset, Timestamp};
 use thalweg_log::{Log, ReadError};
+use thalweg_object_store::Manifest;
 use thalweg_proto::ApiError;
 use thalweg_runtime::blocking;
-use thalweg_tier::Manifest;
+use thalweg_types::{Offset, Timestamp};
 
 /// A record's offset and timestamp.
 type Found = Option<(Offset, Timestamp)>;

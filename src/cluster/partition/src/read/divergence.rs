@@ -13,8 +13,8 @@
 
 use crate::errors;
 use crate::replicas::Partition;
-use thalweg_core::{LeaderEpoch, Offset};
 use thalweg_proto::ApiError;
+use thalweg_types::{LeaderEpoch, Offset};
 
 /// Checks that the log has the records that a reader has read. The reader continues at `offset`, and the last
 /// record that it has read is of `last_epoch`.

@@ -10,18 +10,18 @@ pub(crate) mod tier;
 pub use batches::Batches;
 pub use newer_leader::rule_out_newer_leader;
 pub use thalweg_log::ReadBound;
-pub use tier::{Source, manifest_unknown, read_ahead, source};
+pub use tier::{ReadSource, manifest_unknown, read_ahead, source};
 
 use crate::errors;
 use crate::replicas::Partition;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::Offset;
-use thalweg_core::stored_read::Ends;
 use thalweg_log::ReadError;
 use thalweg_proto::ApiError;
 use thalweg_runtime::blocking;
+use thalweg_types::Offset;
+use thalweg_types::stored_read::Ends;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -35,6 +35,8 @@ pub struct Read {
     pub from: Offset,
     /// How far the reader may read, and which batches it gets.
     pub bound: ReadBound,
+    /// Whether it also gets the batches that are for one queue.
+    pub with_redriven_jobs: bool,
     /// How much to read.
     pub limits: ReadLimits,
 }

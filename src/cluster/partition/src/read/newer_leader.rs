@@ -1,13 +1,14 @@
-//! Lets a leader without the controllers find out whether another one has acknowledged records (ADR 13).
+//! Lets a leader without the controllers find out whether another one has acknowledged records
+//! (design/replication.md).
 
 use crate::Engine;
 use crate::repair::other_replicas;
 use crate::replicas::Partition;
 use futures_util::future::try_join_all;
 use std::sync::Arc;
-use thalweg_core::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::ReadReplicaResponse;
+use thalweg_types::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 use tokio::time::{Instant, timeout_at};
 
 /// Checks that no other replica has records of a later leader epoch, or a higher high watermark.

@@ -9,11 +9,11 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::metadata::tier::TierState;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_log::LogRead;
+use thalweg_object_store::{TierError, TierRead};
 use thalweg_proto::ApiError;
-use thalweg_tier::{TierError, TierRead};
+use thalweg_types::tier::TierState;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
 
 /// How long a reader waits for the store. Downloads go on after that, and its next call finds them. The limit
 /// is below the 10 s after which a coordinator gives up, so that a queue learns the cause.
@@ -21,7 +21,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(8);
 
 /// The place from which a read would get its result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Source {
+pub enum ReadSource {
     /// The broker itself.
     Local,
     /// A download from the object store that has begun or ended already.
@@ -31,18 +31,18 @@ pub enum Source {
 }
 
 /// Finds out where a read at this offset would get its result.
-pub fn source(partition: &Partition, offset: Offset, bound: ReadBound) -> Source {
+pub fn source(partition: &Partition, offset: Offset, bound: ReadBound) -> ReadSource {
     if is_local(partition, offset)
         || !(partition.log_start()..readable_end(partition, bound)).contains(&offset)
     {
-        return Source::Local;
+        return ReadSource::Local;
     }
-    let Ok(tier) = partition.tier().broker() else { return Source::Local };
+    let Ok(tier) = partition.tier().broker() else { return ReadSource::Local };
     let is_cached = partition.tier().loaded().is_some_and(|manifest| tier.reads().has(&manifest, offset));
     if is_cached || tier.read_attempts().has(target(partition, offset)) {
-        Source::Download
+        ReadSource::Download
     } else {
-        Source::Store
+        ReadSource::Store
     }
 }
 
@@ -66,7 +66,7 @@ fn target(partition: &Partition, offset: Offset) -> Target {
 
 /// Reads from an offset that is not on the disk.
 pub(super) async fn read(partition: &Arc<Partition>, wanted: Read) -> Result<Batches, ApiError> {
-    let Read { from, bound, limits: ReadLimits { max_bytes, whole_first } } = wanted;
+    let Read { from, bound, limits: ReadLimits { max_bytes, whole_first }, .. } = wanted;
     let mut collector = Collector::new(wanted, partition.log_start());
     loop {
         let (at, ends) = (collector.at, ends(partition));
@@ -81,7 +81,7 @@ pub(super) async fn read(partition: &Arc<Partition>, wanted: Read) -> Result<Bat
         } else {
             read_once(
                 partition,
-                thalweg_tier::Read {
+                thalweg_object_store::Read {
                     from: at,
                     end,
                     max_bytes,
@@ -111,7 +111,7 @@ pub(super) async fn read(partition: &Arc<Partition>, wanted: Read) -> Result<Bat
 /// Reads batches as they are stored.
 pub(crate) async fn read_once(
     partition: &Arc<Partition>,
-    wanted: thalweg_tier::Read,
+    wanted: thalweg_object_store::Read,
 ) -> Result<TierRead, ApiError> {
     let from = wanted.from;
     uploaded(partition, from.advance(1))?;
@@ -121,7 +121,10 @@ pub(crate) async fn read_once(
     })
 }
 
-async fn read_or_wait(partition: &Arc<Partition>, wanted: thalweg_tier::Read) -> Result<TierRead, ApiError> {
+async fn read_or_wait(
+    partition: &Arc<Partition>,
+    wanted: thalweg_object_store::Read,
+) -> Result<TierRead, ApiError> {
     let tier = partition.tier().broker().map_err(|error| report(partition, wanted.from, error))?;
     let target = target(partition, wanted.from);
     if !tier.read_attempts().has(target)
@@ -137,7 +140,10 @@ async fn read_or_wait(partition: &Arc<Partition>, wanted: thalweg_tier::Read) ->
 }
 
 /// Reads with the manifest that was loaded last.
-async fn read_loaded(partition: &Arc<Partition>, wanted: thalweg_tier::Read) -> Result<TierRead, TierError> {
+async fn read_loaded(
+    partition: &Arc<Partition>,
+    wanted: thalweg_object_store::Read,
+) -> Result<TierRead, TierError> {
     let manifest = match partition.tier().loaded() {
         Some(loaded) => loaded,
         None => partition.manifest().await?,
@@ -146,7 +152,7 @@ async fn read_loaded(partition: &Arc<Partition>, wanted: thalweg_tier::Read) -> 
 }
 
 /// Downloads all that [`read_loaded`] needs.
-async fn download(partition: &Arc<Partition>, wanted: thalweg_tier::Read) -> Result<(), TierError> {
+async fn download(partition: &Arc<Partition>, wanted: thalweg_object_store::Read) -> Result<(), TierError> {
     let replica = partition.tier();
     let reads = replica.broker()?.reads();
     let committed = partition.tier_state().and_then(|state| state.manifest);

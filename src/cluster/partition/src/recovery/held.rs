@@ -4,10 +4,10 @@
 use super::PreviousMetadata;
 use crate::replicas::{Lookup, ReplicaManager};
 use std::collections::BTreeMap;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::{BrokerId, ErrorCode, TopicId};
 use thalweg_log::{Log, SetAside};
+use thalweg_metadata::MetadataImage;
 use thalweg_proto::internal::v1 as internal;
+use thalweg_types::{BrokerId, ErrorCode, TopicId};
 
 /// This broker's replicas of partitions that have no ISR. A replica whose log cannot be opened is left out,
 /// because nobody knows what it has.

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use thalweg_core::metadata::codec::decode_image;
-use thalweg_core::metadata::{Continuity, MetadataImage};
-use thalweg_core::{BrokerId, LeaderEpoch, TopicPartition};
 use thalweg_log::storage::Storage;
 use thalweg_log::{IsForeign, KnownTopicId, Log, read_saved_metadata};
+use thalweg_metadata::codec::decode_image;
+use thalweg_metadata::{Continuity, MetadataImage};
 use thalweg_proto::internal::v1 as internal;
+use thalweg_types::{BrokerId, LeaderEpoch, TopicPartition};
 
 /// The metadata that this broker had before it started. Empty if none was saved.
 #[derive(Debug, Clone, Default)]
@@ -97,8 +97,25 @@ impl PreviousMetadata {
             version: now.version().get(),
             parted_at: parted_at.get(),
             configs: configs.collect(),
+            added_partitions: went_back.map(|known| added_partitions(known, now)).unwrap_or_default(),
         })
     }
+}
+
+/// The partitions that `known` has and `now` lacks, of topics that both have.
+fn added_partitions(known: &MetadataImage, now: &MetadataImage) -> Vec<internal::KnownPartition> {
+    let mut added = Vec::new();
+    for topic in known.topics() {
+        let Some(older) = now.topic_by_id(topic.id) else { continue };
+        for (index, partition) in topic.partitions().skip(older.partitions.len()) {
+            added.push(internal::KnownPartition {
+                topic_id: topic.id.0.to_vec().into(),
+                partition: index.get(),
+                replicas: partition.replicas.iter().map(|id| id.get()).collect(),
+            });
+        }
+    }
+    added
 }
 
 fn is_placed_here(image: &MetadataImage, partition: &TopicPartition, me: BrokerId) -> bool {

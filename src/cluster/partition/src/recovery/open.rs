@@ -4,11 +4,11 @@ use super::{PreviousMetadata, load_saved_metadata};
 use crate::replicas::ReplicaManager;
 use crate::topic_settings::log_config;
 use std::sync::Arc;
-use thalweg_client::controllers::ClusterClock;
-use thalweg_core::Timestamp;
-use thalweg_core::metadata::MetadataImage;
+use thalweg_controller_client::ClusterClock;
 use thalweg_log::storage::Storage;
 use thalweg_log::{LogConfig, LogManager, LogManagerConfig, OpenError};
+use thalweg_metadata::MetadataImage;
+use thalweg_types::Timestamp;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Opens the logs in the data directories. Blocks for file I/O. This takes long if logs must be recovered

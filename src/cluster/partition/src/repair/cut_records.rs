@@ -8,10 +8,10 @@ use crate::replicas::Partition;
 use bytes::Bytes;
 use std::fmt::Display;
 use std::sync::Arc;
-use thalweg_core::batch::BatchHeader;
-use thalweg_core::{BrokerId, LeaderEpoch, Offset};
 use thalweg_log::{AppendError, Log};
 use thalweg_runtime::blocking;
+use thalweg_types::batch::BatchHeader;
+use thalweg_types::{BrokerId, LeaderEpoch, Offset};
 
 /// Appends the records that recoveries have cut off, up to the first one that no replica has. A partition
 /// with a single replica continues after such records, and reports them as damaged. With more replicas that

@@ -9,17 +9,18 @@ use super::other_replicas::{self, CHUNK_BYTES};
 use crate::engine::Engine;
 use crate::problems::ProblemKind;
 use crate::replicas::Partition;
+use crate::replication::follower;
 use crate::tier::{continues_tier, start_at_tier};
 use crate::{deleted_ids, errors};
 use futures_util::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::{BrokerId, LeaderEpoch, Offset};
 use thalweg_log::producer_state::DeletedDelivery;
 use thalweg_log::{Log, ReadError, StoredId};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_runtime::blocking;
+use thalweg_types::{BrokerId, LeaderEpoch, Offset};
 use tokio::time::Instant;
 
 /// How long to wait for replicas that do not answer, if it is not known that records are missing.
@@ -93,7 +94,8 @@ pub async fn complete(engine: &Arc<Engine>, partition: &Arc<Partition>, begun: I
                 LeaderEpoch::NONE => end.1 > own.1 && tier.is_none_or(|tier| end.0 >= tier.last_epoch),
                 _ => end > own,
             };
-            (has_more || lacks_committed(log, answer)).then_some((end, *id))
+            let is_past_deletion = tier.is_none() && has_deleted_lost_end(log, answer);
+            (has_more || is_past_deletion || lacks_committed(log, answer)).then_some((end, *id))
         });
         if let Some((end, id)) = ahead.max().filter(|_| copies < MAX_COPIES) {
             copies += 1;
@@ -101,7 +103,7 @@ pub async fn complete(engine: &Arc<Engine>, partition: &Arc<Partition>, begun: I
                 partition = %subject, broker = %id, from = %own.1, to = %end.1,
                 "records are missing here that another replica has; they are copied before this broker leads"
             );
-            if let Err(error) = copy_end(engine, partition, id, epoch).await {
+            if let Err(error) = copy_end(engine, partition, id, end, epoch).await {
                 tracing::warn!(partition = %subject, broker = %id, %error, "the missing records could not be copied yet");
                 return false;
             }
@@ -193,6 +195,15 @@ fn lacks_committed(log: &Log, other: &internal::ReadReplicaResponse) -> bool {
     same.is_some_and(|(_, end)| Offset(other.high_watermark) > end && log.high_watermark() <= end)
 }
 
+/// Whether the other replica is empty, and has deleted records that this log is known to have lost. This log must then
+/// start where that one does, or its followers would stay ahead of it.
+fn has_deleted_lost_end(log: &Log, other: &internal::ReadReplicaResponse) -> bool {
+    let start = Offset(other.log_start_offset);
+    LeaderEpoch(other.last_epoch) == LeaderEpoch::NONE
+        && log.log_end_offset() < start
+        && start <= log.known_end()
+}
+
 fn end_of(log: &Log) -> End {
     let at = log.position();
     (at.last_epoch.unwrap_or(LeaderEpoch::NONE), at.log_end)
@@ -203,11 +214,14 @@ async fn copy_end(
     engine: &Arc<Engine>,
     partition: &Arc<Partition>,
     id: BrokerId,
+    other_end: End,
     epoch: LeaderEpoch,
 ) -> Result<(), String> {
     loop {
         let (last_epoch, from) = end_of(partition.log());
-        let known = Some(last_epoch).filter(|epoch| *epoch > LeaderEpoch::NONE);
+        // An empty log that starts after this one's end has no epoch to compare with.
+        let starts_over = other_end.0 == LeaderEpoch::NONE && from < other_end.1;
+        let known = (last_epoch > LeaderEpoch::NONE && !starts_over).then_some(last_epoch);
         let answer = other_replicas::read(engine, partition, id, from, known, CHUNK_BYTES).await;
         let answer = answer.map_err(|error| error.to_string())?;
         let ids = skipped_ids(engine, partition, id, &answer).await.map_err(|error| error.to_string())?;
@@ -249,7 +263,7 @@ fn apply_answer(
     answer: &internal::ReadReplicaResponse,
     skipped_ids: Vec<StoredId>,
     epoch: LeaderEpoch,
-    now: thalweg_core::Timestamp,
+    now: thalweg_types::Timestamp,
 ) -> Result<bool, String> {
     let to_text = |error: ReadError| error.to_string();
     let before = log.position();
@@ -267,6 +281,7 @@ fn apply_answer(
     if answer.record_batches.is_empty() {
         return Ok(false);
     }
-    log.append_as_follower(&answer.record_batches, epoch, now).map_err(|error| error.to_string())?;
+    let batches = std::slice::from_ref(&answer.record_batches);
+    follower::append(log, epoch, batches, now, now).map_err(|error| error.to_string())?;
     Ok(log.log_end_offset() < Offset(answer.log_end_offset))
 }

@@ -29,8 +29,8 @@ use futures_util::{StreamExt, stream};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::TopicPartition;
 use thalweg_runtime::blocking;
+use thalweg_types::TopicPartition;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

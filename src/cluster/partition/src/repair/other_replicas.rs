@@ -6,10 +6,10 @@ use crate::errors::leader_unreachable;
 use crate::replicas::Partition;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::{BrokerId, LeaderEpoch, Offset};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::replication_service_client::ReplicationServiceClient;
+use thalweg_types::{BrokerId, LeaderEpoch, Offset};
 use tonic::Request;
 use tonic::transport::Channel;
 

@@ -7,8 +7,8 @@ use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use thalweg_core::{Offset, PartitionId, TopicId};
 use thalweg_runtime::blocking;
+use thalweg_types::{Offset, PartitionId, TopicId};
 
 /// How many bytes are checked at once.
 const STEP_BYTES: usize = 256 << 10;
@@ -83,7 +83,7 @@ impl Unchecked {
             && bytes < STEP_BYTES / 2
             && finished < STEP_PARTITIONS
         {
-            let log = Some(partition.log()).filter(|_| !partition.is_retired());
+            let log = (!partition.is_retired()).then_some(partition.log());
             if let Some((next, read)) = log.and_then(|log| log.verify(self.from, STEP_BYTES - bytes)) {
                 (self.from, bytes) = (next, bytes + read);
             } else {

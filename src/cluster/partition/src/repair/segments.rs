@@ -11,11 +11,11 @@ use crate::tier::TierContext;
 use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::{BrokerId, Offset};
 use thalweg_log::{SegmentRepair, StorageError};
+use thalweg_object_store::Read;
 use thalweg_proto::ApiError;
 use thalweg_runtime::blocking;
-use thalweg_tier::Read;
+use thalweg_types::{BrokerId, Offset};
 use tokio::time::Instant;
 
 /// How long other replicas have to answer before damaged records are dropped. They may be starting too.

@@ -5,12 +5,12 @@ use crate::errors;
 use crate::errors::unknown_topic;
 use crate::replicas::Lookup;
 use std::sync::Arc;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId};
 use thalweg_log::producer_state::DeletedDelivery;
 use thalweg_log::{Log, ReadBound, StoredId};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_runtime::blocking;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId};
 
 /// The most bytes of batches in one answer. A single batch may be larger.
 const MAX_BYTES: u32 = 4 << 20;
@@ -107,7 +107,7 @@ fn answer(
     let read = read.map_err(|error| errors::of_read(&error, log.high_watermark()))?;
     answer.next_offset = read.next_offset.get();
     answer.last_stable_offset = read.last_stable_offset.get();
-    answer.aborted = thalweg_tier::encode_aborted(&read.aborted).into();
+    answer.aborted = thalweg_object_store::encode_aborted(&read.aborted).into();
     answer.record_batches = read.data;
     // The read may have found newer records.
     answer.message_ids_end = log.message_ids_end().get();

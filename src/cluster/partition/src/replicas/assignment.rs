@@ -4,7 +4,7 @@ use super::Partition;
 use crate::mailbox::Mailbox;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_core::{BrokerId, LeaderEpoch, TopicPartition};
+use thalweg_types::{BrokerId, LeaderEpoch, TopicPartition};
 
 /// The leader that a partition follows.
 #[derive(Debug, Clone)]
@@ -54,6 +54,13 @@ impl Assignments {
     /// Adds an assignment. Call this after the log and the role have changed to the assignment's epoch.
     pub fn post(&self, assignment: Assignment) {
         self.unread.put(assignment.partition.topic_partition().clone(), assignment);
+    }
+
+    /// Adds the partition's current assignment again, unless its replica was removed. The role may change on another
+    /// thread meanwhile: an older assignment never replaces the new one.
+    pub fn post_again(&self, partition: &Arc<Partition>, me: BrokerId) {
+        let current = || (!partition.is_retired()).then(|| Assignment::of(partition, me));
+        self.unread.put_with(partition.topic_partition().clone(), current);
     }
 
     /// Waits until there are assignments.

@@ -1,5 +1,5 @@
 //! [`CommitHold`]: stops all high watermarks of a broker, so that a restore point can note the logs' ends
-//! (ADR 62).
+//! (design/backup.md).
 
 use super::ReplicaManager;
 use std::sync::Arc;

@@ -2,10 +2,10 @@
 
 use super::strays::describe_topic;
 use std::sync::Arc;
-use thalweg_core::BrokerId;
-use thalweg_core::metadata::MetadataImage;
 use thalweg_log::{Log, LogManager, LogToKeep, SetAside};
+use thalweg_metadata::MetadataImage;
 use thalweg_proto::internal::v1 as internal;
+use thalweg_types::BrokerId;
 
 /// Describes a log that must be kept, because its topic can be undeleted. `None` for other logs.
 pub fn log_to_keep(image: &MetadataImage, log: Arc<Log>, me: BrokerId) -> Option<LogToKeep> {

@@ -1,14 +1,14 @@
-//! Sets aside the records that a former source took after its mirror was promoted (ADR 63).
+//! Sets aside the records that a former source took after its mirror was promoted (design/mirror.md).
 //!
 //! Every replica does this by itself, before it takes its role. If only the leader did, it would take the longer
 //! logs of its followers for a sign that it has lost records.
 
 use super::strays::describe_topic;
 use crate::errors;
-use thalweg_core::MetadataVersion;
-use thalweg_core::metadata::TopicImage;
 use thalweg_log::{Log, LogManager, LogMode};
+use thalweg_metadata::TopicImage;
 use thalweg_proto::ApiError;
+use thalweg_types::MetadataVersion;
 
 /// Copies the divergent records of a log into a folder that is set aside, and removes them from the log. Does
 /// nothing if it has none. Blocks for file I/O.

@@ -4,7 +4,7 @@ use super::Partition;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_core::{LeaderEpoch, TopicPartition};
+use thalweg_types::{LeaderEpoch, TopicPartition};
 use tokio::sync::Notify;
 
 /// Why a leader cannot serve a partition.

@@ -4,7 +4,7 @@ use super::Partition;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
-use thalweg_core::{PartitionId, TopicId};
+use thalweg_types::{PartitionId, TopicId};
 use tokio::sync::Notify;
 
 /// Requests to check the ISR of partitions; each partition counts once.

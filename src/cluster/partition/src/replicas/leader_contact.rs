@@ -1,4 +1,5 @@
-//! [`LeaderContact`]: tells a follower's readers whether it knows what its leader knows (ADR 47).
+//! [`LeaderContact`]: tells a follower's readers whether it knows what its leader knows
+//! (design/replication.md).
 //!
 //! ```text
 //!   reader ── ask ──► stream task ── ping ──► leader: sends its high watermarks, and then the answer

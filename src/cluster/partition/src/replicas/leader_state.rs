@@ -13,10 +13,10 @@ mod follower;
 
 use follower::Follower;
 use std::time::Duration;
-use thalweg_core::metadata::command::BrokerRef;
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::replication::{ReplicaProgress, effective_min_insync, high_watermark, may_commit};
-use thalweg_core::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch};
+use thalweg_metadata::command::BrokerRef;
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::replication::{ReplicaProgress, effective_min_insync, high_watermark, may_commit};
+use thalweg_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch};
 use tokio::time::Instant;
 
 /// How long the high watermark may stop for a follower that is about to join the ISR. Without this stop, the
@@ -247,22 +247,23 @@ impl LeaderState {
         if !may_commit(self.isr.len(), self.min_isr) {
             return TrimProgress::TooFewInSync;
         }
-        let mut members = self.followers.iter().filter(|follower| self.is_in_maximal_isr(follower));
-        match members.find(|follower| follower.stable_log_start.unwrap_or(Offset::ZERO) < start) {
-            None => TrimProgress::Durable,
-            Some(Follower { id, progress: Some(_), stable_log_start: None, .. }) => {
-                TrimProgress::NotReportedBy(*id)
-            }
+        let lacks_start = |follower: &&Follower| follower.stable_log_start.unwrap_or(Offset::ZERO) < start;
+        let mut lacking = self.followers.iter().filter(lacks_start);
+        // Such a follower counts outside of the ISR too, because it joins without a check of its start.
+        let never_reports =
+            |follower: &&Follower| follower.progress.is_some() && follower.stable_log_start.is_none();
+        if let Some(follower) = lacking.clone().find(never_reports) {
+            return TrimProgress::NotReportedBy(follower.id);
+        }
+        match lacking.find(|follower| self.is_in_maximal_isr(follower)) {
             Some(follower) => TrimProgress::WaitsFor(follower.id),
+            None => TrimProgress::Durable,
         }
     }
 
     /// Whether a follower must stay out of the ISR, because trimmed records could return if it led.
-    fn lacks_trim(&self, follower: &Follower, high_watermark: Offset) -> bool {
-        // A follower may need the current high watermark to pass a transaction with message ids. It must not wait
-        // for one that only its own joining can bring.
-        let is_stuck = high_watermark < self.epoch_start && !may_commit(self.isr.len(), self.min_isr);
-        !is_stuck && follower.stable_log_start.is_some_and(|start| start < self.required_start)
+    fn lacks_trim(&self, follower: &Follower) -> bool {
+        follower.stable_log_start.is_some_and(|start| start < self.required_start)
     }
 
     /// A follower takes no records until it follows again. It should leave the ISR, so that no write waits
@@ -389,7 +390,7 @@ impl LeaderState {
                 false
             } else if self.isr.contains(&follower.id) {
                 !follower.lags(self.write_caching, leader_end, max_lag, now)
-            } else if follower.epoch != Some(epoch) || self.lacks_trim(&follower, high_watermark) {
+            } else if follower.epoch != Some(epoch) || self.lacks_trim(&follower) {
                 false
             } else {
                 let holds = follower.has_all_committed(self.write_caching, high_watermark, self.epoch_start)

@@ -25,18 +25,18 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use thalweg_client::controllers::ClusterClock;
-use thalweg_core::metadata::codec::encode_image;
-use thalweg_core::metadata::command::BrokerRef;
-use thalweg_core::metadata::{MetadataImage, TopicImage};
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{
+use thalweg_controller_client::ClusterClock;
+use thalweg_log::{AppendError, Arrival, KnownTopic, Log, LogManager, LogMode, NewLog, ReadError};
+use thalweg_metadata::codec::encode_image;
+use thalweg_metadata::command::BrokerRef;
+use thalweg_metadata::{MetadataImage, TopicImage};
+use thalweg_proto::ApiError;
+use thalweg_proto::internal::v1::LostCopies;
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::{
     BrokerId, LeaderEpoch, MetadataVersion, Offset, PartitionEpoch, PartitionId, TopicId, TopicName,
     TopicPartition,
 };
-use thalweg_log::{AppendError, KnownTopic, Log, LogManager, LogMode, NewLog, ReadError};
-use thalweg_proto::ApiError;
-use thalweg_proto::internal::v1::LostCopies;
 use tokio::sync::{Semaphore, watch};
 
 /// How many logs are created before their partitions are served. The number is large, so that many logs share
@@ -175,8 +175,36 @@ impl ReplicaManager {
     /// records as a follower, and its leader removes it from the ISR. Repeated calls are harmless.
     pub fn pause(&self, partition: &Arc<Partition>, why: Option<&Arc<String>>) {
         if partition.set_paused(why.cloned()) {
-            self.assignments.post(Assignment::of(partition, self.me));
+            self.assignments.post_again(partition, self.me);
         }
+    }
+
+    /// Pauses a replica that a reassignment adds, if `bytes` more would leave too little of its disk for the other
+    /// replicas. Returns whether the replica is paused for that reason.
+    pub(crate) fn pause_if_move_fills_disk(&self, partition: &Arc<Partition>, bytes: u64) -> bool {
+        if !partition.role().is_arriving(self.me) {
+            return false;
+        }
+        let dir = partition.log().data_dir();
+        if self.logs.room_for_moves(&dir) >= bytes {
+            return false;
+        }
+        let why =
+            format!("the disk of broker {} has no room for a new replica, at {}", self.me, dir.display());
+        tracing::warn!(partition = %partition.topic_partition(), "the move is paused: {why}");
+        self.pause(partition, Some(&Arc::new(why)));
+        true
+    }
+
+    /// The replicas here that are not in sync, and so will grow by their backlog.
+    fn arrivals(&self) -> Vec<Arrival> {
+        let mut behind = self.served();
+        behind.retain(|partition| !partition.role().isr.contains(&self.me));
+        let arrival = |partition: &Arc<Partition>| Arrival {
+            dir: partition.log().data_dir(),
+            bytes: partition.traffic().backlog(),
+        };
+        behind.iter().map(arrival).collect()
     }
 
     /// Counters of the throttled catch-up.
@@ -209,6 +237,13 @@ impl ReplicaManager {
     /// The partitions that are served here. Their logs are open.
     pub fn served(&self) -> Vec<Arc<Partition>> {
         self.table.load().topics().flat_map(|topic| topic.serving()).map(Arc::clone).collect()
+    }
+
+    /// The served partitions that take no records as followers.
+    pub fn paused(&self) -> Vec<Arc<Partition>> {
+        let table = self.table.load();
+        let served = table.topics().flat_map(|topic| topic.serving());
+        served.filter(|partition| partition.paused().is_some()).map(Arc::clone).collect()
     }
 
     /// How many partitions are served here.
@@ -496,6 +531,12 @@ impl ReplicaManager {
         if *before == role {
             return Ok(());
         }
+        // The leader has added a new replica to the ISR, and so confirmed its end. An unclean election proves
+        // nothing.
+        let has_arrived = before.is_arriving(self.me) && role.isr.contains(&self.me);
+        if has_arrived && !role.may_follow_unclean_election(&before) {
+            partition.log().confirm_end();
+        }
         self.fence(partition.log(), &role)?;
         let follows = |role: &Role| (role.leader, role.leader_epoch, role.adding.contains(&self.me));
         let moved = follows(&before) != follows(&role);
@@ -542,7 +583,7 @@ impl ReplicaManager {
             let wanted: Vec<NewLog> = some.iter().map(MissingReplica::log).collect();
             let known: Vec<bool> =
                 wanted.iter().map(|wanted| self.logs.get(&wanted.partition).is_some()).collect();
-            let logs = self.logs.get_or_create_many(&wanted, clock.steady());
+            let logs = self.logs.get_or_create_many(&wanted, || self.arrivals(), clock.steady());
             let mut opened_replicas: BTreeMap<&TopicName, Vec<(PartitionId, Replica)>> = BTreeMap::new();
             for (((missing, wanted), log), is_known) in some.iter().zip(wanted).zip(logs).zip(known) {
                 let opened = log.map_err(|error| errors::of_open(&error));
@@ -656,8 +697,9 @@ impl MissingReplica {
     fn log(&self) -> NewLog {
         NewLog {
             partition: TopicPartition::new(self.topic.name.clone(), self.index),
-            topic_id: Some(self.topic.id).filter(|_| !planted(Bug::TopicKnownByName)),
+            topic_id: (!planted(Bug::TopicKnownByName)).then_some(self.topic.id),
             config: log_config(&self.topic),
+            has_backlog: !self.is_new(),
         }
     }
 }

@@ -23,11 +23,11 @@ use parking_lot::{Mutex, MutexGuard};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use thalweg_core::metadata::command::BrokerRef;
-use thalweg_core::replication::ReplicaProgress;
-use thalweg_core::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use thalweg_log::{FlushListener, Log};
+use thalweg_metadata::command::BrokerRef;
 use thalweg_proto::internal::v1::BatchTrace;
+use thalweg_types::replication::ReplicaProgress;
+use thalweg_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use tokio::time::Instant;
 
 /// What a follower reports about its log when it begins to follow.
@@ -54,6 +54,8 @@ pub struct Partition {
     epoch_start: AtomicI64,
     /// The offset below which every replica in the ISR has all records on stable storage.
     isr_flushed: AtomicI64,
+    /// The offset after the last record that this leader has acknowledged without waiting for its followers.
+    acknowledged_early: AtomicI64,
     /// The last stable offset when the waiters were last marked.
     last_stable: AtomicI64,
     retired: AtomicBool,
@@ -92,6 +94,7 @@ impl Partition {
             leader: Mutex::new(None),
             epoch_start: AtomicI64::new(0),
             isr_flushed: AtomicI64::new(0),
+            acknowledged_early: AtomicI64::new(0),
             last_stable: AtomicI64::new(0),
             retired: AtomicBool::new(false),
             resigned_for_uncommitted: AtomicBool::new(false),
@@ -245,6 +248,7 @@ impl Partition {
                     state.require_start(self.log.log_start_offset());
                     self.epoch_start.store(start.get(), Ordering::Release);
                     self.isr_flushed.store(0, Ordering::Release);
+                    self.acknowledged_early.store(0, Ordering::Release);
                     self.resigned_for_uncommitted.store(false, Ordering::Release);
                 }
             }
@@ -391,6 +395,18 @@ impl Partition {
     /// leader knows.
     pub fn isr_flushed_offset(&self) -> Offset {
         Offset(self.isr_flushed.load(Ordering::Acquire))
+    }
+
+    /// Notes that the records below `end` are acknowledged, although they may be above the high watermark.
+    pub(crate) fn acknowledge_early(&self, end: Offset) {
+        self.acknowledged_early.fetch_max(end.get(), Ordering::AcqRel);
+    }
+
+    /// The offset after the last acknowledged record, as the leader knows it. It is above the high watermark while
+    /// records that were written with `acks=1` are being replicated.
+    pub fn acknowledged_end(&self) -> Offset {
+        let early = Offset(self.acknowledged_early.load(Ordering::Acquire));
+        early.min(self.log.log_end_offset()).max(self.log.high_watermark())
     }
 
     /// Whether this broker was just elected and does not know the high watermark yet. An earlier leader may

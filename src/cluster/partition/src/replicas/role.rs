@@ -2,11 +2,11 @@
 
 use crate::replicas::leader_state::LeaderMetadata;
 use crate::topic_settings::TopicSettings;
-use thalweg_core::metadata::PartitionImage;
-use thalweg_core::metadata::command::BrokerRef;
-use thalweg_core::metadata::tier::TierState;
-use thalweg_core::replication::default_min_insync;
-use thalweg_core::{BrokerId, LeaderEpoch, PartitionEpoch};
+use thalweg_metadata::PartitionImage;
+use thalweg_metadata::command::BrokerRef;
+use thalweg_types::replication::default_min_insync;
+use thalweg_types::tier::TierState;
+use thalweg_types::{BrokerId, LeaderEpoch, PartitionEpoch};
 
 /// What the metadata says about a partition.
 #[derive(Debug, Clone, PartialEq)]
@@ -53,6 +53,20 @@ impl Role {
             settings: settings.clone(),
             tier: state.tier.clone(),
         }
+    }
+
+    /// Whether a reassignment adds the replica on this broker, and the replica is not in sync yet.
+    pub fn is_arriving(&self, broker: BrokerId) -> bool {
+        self.adding.contains(&broker) && !self.isr.contains(&broker)
+    }
+
+    /// Whether an unclean election may have led from `before` to this role. It leaves one member in the ISR. Unless
+    /// the topic allows it, it needs an epoch without a leader first.
+    pub fn may_follow_unclean_election(&self, before: &Role) -> bool {
+        let may_have_been_offline =
+            before.leader == BrokerId::NONE || self.leader_epoch > before.leader_epoch.next();
+        let is_allowed = before.settings.allows_unclean_election || self.settings.allows_unclean_election;
+        self.isr.len() == 1 && (may_have_been_offline || is_allowed)
     }
 
     /// How many replicas must be in sync for `acks=all`. The same number lets the high watermark move. So a

@@ -1,8 +1,8 @@
 //! Decides whether a log that the metadata does not place on this broker is deleted or set aside.
 
-use thalweg_core::metadata::{Continuity, MetadataImage, TopicImage};
-use thalweg_core::{BrokerId, MetadataVersion, PartitionId, TopicId, TopicPartition};
 use thalweg_log::KnownTopic;
+use thalweg_metadata::{Continuity, MetadataImage, TopicImage};
+use thalweg_types::{BrokerId, MetadataVersion, PartitionId, TopicId, TopicPartition};
 
 /// What to do with a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,12 +79,12 @@ pub fn describe_topic(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::metadata::command::{
+    use thalweg_metadata::command::{
         BeginLeadership, CreateTopic, DeleteTopic, InitCluster, PlacementSpec, RegisterBroker, TopicRef,
     };
-    use thalweg_core::metadata::image::FEATURE_LEVEL;
-    use thalweg_core::metadata::{Command, LeadershipId, apply};
-    use thalweg_core::{ClusterId, TopicName};
+    use thalweg_metadata::{Command, LeadershipId, apply};
+    use thalweg_types::feature_level::FEATURE_LEVEL;
+    use thalweg_types::{ClusterId, TopicName};
 
     const ME: BrokerId = BrokerId(1);
 
@@ -139,7 +139,7 @@ mod tests {
                 }),
             );
             let epoch = image.broker(id).unwrap().epoch;
-            run(&mut image, Command::UnfenceBroker(thalweg_core::metadata::command::BrokerRef { id, epoch }));
+            run(&mut image, Command::UnfenceBroker(thalweg_metadata::command::BrokerRef { id, epoch }));
         }
         image
     }

@@ -4,9 +4,9 @@
 use super::partition::Partition;
 use imbl::{HashMap, OrdSet};
 use std::sync::Arc;
-use thalweg_core::metadata::TopicImage;
-use thalweg_core::{PartitionId, TopicName};
+use thalweg_metadata::TopicImage;
 use thalweg_proto::ApiError;
+use thalweg_types::{PartitionId, TopicName};
 
 /// The partitions on this broker. A clone shares all entries.
 #[derive(Debug, Clone, Default)]

@@ -1,4 +1,4 @@
-//! Counters of one partition since its replica came to this broker, for metrics. They need no locks.
+//! Counters of one partition since its replica came to this broker, for metrics and the balancer. They need no locks.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub struct Traffic {
     records_in: AtomicU64,
     bytes_in: AtomicU64,
+    copied_in: AtomicU64,
     bytes_read: AtomicU64,
+    backlog: AtomicU64,
     replicated_in: AtomicU64,
     replicated_out: AtomicU64,
     isr_shrinks: AtomicU64,
@@ -32,15 +34,31 @@ impl Traffic {
         self.bytes_in.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
+    /// Batches of a mirror or a restore were appended.
+    pub fn copied(&self, bytes: usize) {
+        self.copied_in.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Bytes that this broker appended as the leader: for producers, mirrors and restores.
+    pub fn written(&self) -> u64 {
+        self.bytes_in() + self.copied_in.load(Ordering::Relaxed)
+    }
+
     /// Batches were read, but not for a follower. `bytes` is their size as stored, or the size of the decoded
     /// records.
     pub fn read(&self, bytes: usize) {
         self.bytes_read.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// Batches from the leader were appended.
-    pub fn followed(&self, bytes: usize) {
-        self.replicated_in.fetch_add(bytes as u64, Ordering::Relaxed);
+    /// Batches from the leader were appended. The leader has about `backlog` more bytes.
+    pub fn followed(&self, bytes: u64, backlog: u64) {
+        self.backlog.store(backlog, Ordering::Relaxed);
+        self.replicated_in.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// About how many bytes this follower has still to copy. `None` before the first batches.
+    pub fn backlog(&self) -> Option<u64> {
+        (self.replicated_in() > 0).then(|| self.backlog.load(Ordering::Relaxed))
     }
 
     /// Batches were read for a follower.

@@ -4,7 +4,7 @@
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use thalweg_core::BrokerId;
+use thalweg_types::BrokerId;
 use tokio::time::Instant;
 
 /// How long a broker must be unreachable before it is reported. A broker that restarts is back or fenced

@@ -7,8 +7,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
-use thalweg_core::ClusterId;
-use thalweg_tier::{ObjectStore, TierReader};
+use thalweg_object_store::{ObjectStore, TierReader};
+use thalweg_types::ClusterId;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 

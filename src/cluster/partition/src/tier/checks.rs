@@ -7,8 +7,8 @@ use crate::topic_settings::TierMode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::{Offset, Timestamp};
-use thalweg_tier::{Read, TierError};
+use thalweg_object_store::{Read, TierError};
+use thalweg_types::{Offset, Timestamp};
 
 /// The time that an upload may take beyond `remote.max.lag.ms`, in long intervals.
 const UPLOAD_ALLOWANCE: u32 = 15;

@@ -6,9 +6,9 @@ use crate::read::tier::read_once;
 use crate::replicas::Partition;
 use std::ops::Range;
 use std::sync::Arc;
-use thalweg_core::{LeaderEpoch, Offset};
+use thalweg_object_store::{CHUNK_BYTES, Read};
 use thalweg_proto::ApiError;
-use thalweg_tier::{CHUNK_BYTES, Read};
+use thalweg_types::{LeaderEpoch, Offset};
 
 /// The size of the first read. Each further one doubles it, because the first batch usually decides.
 const FIRST_READ_BYTES: usize = 16 << 10;

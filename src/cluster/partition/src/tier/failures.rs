@@ -24,12 +24,12 @@ pub struct Work {
 pub(super) struct Failures {
     /// A failure is lasting if it is repeated after this time, without a success in between.
     tolerance: Duration,
-    by_work: BTreeMap<Work, BTreeMap<String, Failure>>,
+    by_work: BTreeMap<Work, BTreeMap<String, StoreFailure>>,
 }
 
 /// Consecutive failed attempts for one subject.
 #[derive(Debug)]
-struct Failure {
+struct StoreFailure {
     first_at: Instant,
     last_at: Instant,
     last_error: String,
@@ -46,7 +46,8 @@ impl Failures {
             failure.last_at = now;
             failure.last_error = error;
         } else if subjects.len() < MAX_SUBJECTS {
-            subjects.insert(subject.to_owned(), Failure { first_at: now, last_at: now, last_error: error });
+            subjects
+                .insert(subject.to_owned(), StoreFailure { first_at: now, last_at: now, last_error: error });
         }
     }
 

@@ -10,10 +10,11 @@ use crate::replicas::Partition;
 use crate::topic_settings::TierMode;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_core::metadata::tier::{ManifestId, TierChange, TierState};
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{LeaderEpoch, Offset, Retriable};
-use thalweg_tier::Manifest;
+use thalweg_metadata::tier::TierChange;
+use thalweg_object_store::Manifest;
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::tier::{ManifestId, TierState};
+use thalweg_types::{LeaderEpoch, Offset, Retriable};
 
 /// The leader of a partition in one epoch.
 pub(super) struct Leader<'a> {
@@ -70,8 +71,12 @@ impl<'a> Leader<'a> {
             return Ok(false);
         }
         if planted(Bug::SweepAfterRestore) && self.state().is_outdated && self.state().manifest.is_none() {
-            thalweg_tier::topics::purge(self.tier.objects(), self.tier.owner(), self.partition.topic_id())
-                .await?;
+            thalweg_object_store::topics::purge(
+                self.tier.objects(),
+                self.tier.owner(),
+                self.partition.topic_id(),
+            )
+            .await?;
         }
         self.prepare().await?;
         let repaired = self.repair().await;

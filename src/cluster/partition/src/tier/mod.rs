@@ -1,4 +1,4 @@
-//! Keeps the old records of partitions in an object store (ADR 49).
+//! Keeps the old records of partitions in an object store (design/tiering.md).
 //!
 //! ```text
 //!   leader     closed segment ─► upload ─► new manifest ─► commit in the controllers ─► sweep, later

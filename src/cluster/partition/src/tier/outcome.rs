@@ -6,11 +6,11 @@
 use crate::read::tier::read_once;
 use crate::replicas::Partition;
 use std::sync::Arc;
-use thalweg_core::batch::BatchHeader;
-use thalweg_core::transaction::Outcome;
-use thalweg_core::{Offset, ProducerId};
+use thalweg_object_store::Read;
 use thalweg_proto::ApiError;
-use thalweg_tier::Read;
+use thalweg_types::batch::BatchHeader;
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{Offset, ProducerId};
 
 /// The outcome of the producer's transaction that begins at `first_offset`. `None` if the store does not have
 /// its first record.

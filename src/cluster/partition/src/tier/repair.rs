@@ -3,11 +3,11 @@
 use super::failures::RUNBOOK;
 use super::leader::Leader;
 use super::task::StepError;
-use super::upload::Source;
+use super::upload::UploadSource;
 use crate::problems::ProblemKind;
 use std::ops::Range;
-use thalweg_core::Offset;
-use thalweg_tier::{CHUNK_BYTES, EndState, Manifest, Read, Segment, SegmentId, TierError};
+use thalweg_object_store::{CHUNK_BYTES, EndState, Manifest, Read, Segment, SegmentId, TierError};
+use thalweg_types::Offset;
 use tokio::time::Instant;
 
 /// A segment that could not be repaired.
@@ -99,7 +99,8 @@ impl Leader<'_> {
         old: &Segment,
     ) -> Result<(), StepError> {
         let state = self.end_state(manifest, old).await?;
-        let gap = self.copy(Source::Nowhere, live_offsets(manifest, old), &state, old.last_written).await?;
+        let gap =
+            self.copy(UploadSource::Nowhere, live_offsets(manifest, old), &state, old.last_written).await?;
         self.replace(manifest, gap).await
     }
 

@@ -8,11 +8,11 @@ use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
-use thalweg_core::metadata::tier::{ManifestId, TierState};
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use thalweg_log::Log;
+use thalweg_object_store::{Folder, Manifest, SegmentId, TierError};
 use thalweg_proto::ApiError;
-use thalweg_tier::{Folder, Manifest, SegmentId, TierError};
+use thalweg_types::tier::{ManifestId, TierState};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 

@@ -4,9 +4,9 @@ use super::continues_tier;
 use super::leader::Leader;
 use super::task::StepError;
 use std::sync::Arc;
-use thalweg_core::Offset;
-use thalweg_core::metadata::tier::TierState;
-use thalweg_tier::{Listing, Manifest, TierError};
+use thalweg_object_store::{Listing, Manifest, TierError};
+use thalweg_types::Offset;
+use thalweg_types::tier::TierState;
 
 impl Leader<'_> {
     /// The committed manifest. If the store may have a better one, that is committed first.

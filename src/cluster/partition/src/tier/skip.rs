@@ -5,8 +5,8 @@ use super::repair::live_offsets;
 use super::task::StepError;
 use crate::replicas::Partition;
 use std::ops::Range;
-use thalweg_core::{ErrorCode, Offset};
 use thalweg_proto::ApiError;
+use thalweg_types::{ErrorCode, Offset};
 use tokio::sync::oneshot;
 
 /// A request to a replica's task. Only that task changes the manifest.

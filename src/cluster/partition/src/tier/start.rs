@@ -6,10 +6,10 @@ use crate::repair::other_replicas::OtherReplica;
 use crate::replicas::{Partition, ReplicaManager};
 use bytes::Bytes;
 use std::sync::Arc;
-use thalweg_core::{LeaderEpoch, Offset};
 use thalweg_log::producer_state::DeletedDelivery;
+use thalweg_object_store::{Manifest, TierError};
 use thalweg_runtime::blocking;
-use thalweg_tier::{Manifest, TierError};
+use thalweg_types::{LeaderEpoch, Offset};
 
 /// Replaces the log by an empty one that begins where the store ends, at `least` or later. The log must follow in `epoch`.
 /// Committed records that differ from those in the store are set aside. `delivery` is used if the store has no state of the

@@ -6,8 +6,8 @@ use super::task::StepError;
 use super::work::{DELETING, SCANNING};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_core::Offset;
-use thalweg_tier::{Key, Listing, Manifest, TierError};
+use thalweg_object_store::{Key, Listing, Manifest, TierError};
+use thalweg_types::Offset;
 use tokio::time::Instant;
 
 /// The schedule of a leader's scans and deletions.
@@ -62,7 +62,7 @@ impl Leader<'_> {
         if !tier.may_delete() {
             return;
         }
-        let deleted = thalweg_tier::delete(tier.objects(), self.sweeps.unused.clone()).await;
+        let deleted = thalweg_object_store::delete(tier.objects(), self.sweeps.unused.clone()).await;
         tier.report(DELETING, &self.subject, &deleted);
         match deleted {
             Ok(()) => self.sweeps.unused.clear(),

@@ -5,32 +5,32 @@ mod failures;
 use super::leader::Leader;
 use super::task::{StepError, release_local};
 use super::{BrokerTier, TierContext, continues_tier};
-use crate::Engine;
 use crate::connections::Connections;
 use crate::read::{Read, ReadLimits, read};
 use crate::replicas::{Partition, ReplicaManager, Role};
-use crate::retention;
 use crate::topic_settings::{TierMode, TopicSettings};
 use crate::trace::Tracing;
+use crate::{Engine, retention};
 use futures_util::FutureExt;
 use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
-use thalweg_client::controllers::{ClusterClock, MetadataStore};
-use thalweg_core::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
-use thalweg_core::compression::Compression;
-use thalweg_core::config::TopicConfig;
-use thalweg_core::metadata::tier::{TierChange, TierState};
-use thalweg_core::{
+use thalweg_controller_client::{ClusterClock, MetadataStore};
+use thalweg_log::{CommitMode, LogManager, LogManagerConfig, LogMode, ReadBound};
+use thalweg_metadata::tier::TierChange;
+use thalweg_object_store::{Listing, StoreLocation};
+use thalweg_proto::ApiError;
+use thalweg_runtime::{Dialer, Shutdown};
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
+use thalweg_types::compression::Compression;
+use thalweg_types::config::TopicConfig;
+use thalweg_types::tier::TierState;
+use thalweg_types::{
     BrokerEpoch, BrokerId, Clock, ClusterId, ErrorCode, LeaderEpoch, Offset, PartitionEpoch, Timestamp,
     TopicId, TopicPartition,
 };
-use thalweg_log::storage::SimStorage;
-use thalweg_log::{CommitMode, LogManager, LogManagerConfig, LogMode, ReadBound};
-use thalweg_proto::ApiError;
-use thalweg_runtime::{Dialer, Shutdown};
-use thalweg_tier::{Listing, StoreLocation};
 use tokio::sync::watch;
 use tokio::time::{Instant, advance};
 
@@ -147,7 +147,8 @@ impl Fixture {
     /// Reads one batch as a consumer does, and returns the offset after it.
     async fn read(&self, from: i64) -> Result<Offset, ErrorCode> {
         let limits = ReadLimits { max_bytes: 1, whole_first: true };
-        let wanted = Read { from: Offset(from), bound: ReadBound::StoredStable, limits };
+        let wanted =
+            Read { from: Offset(from), bound: ReadBound::StoredStable, with_redriven_jobs: false, limits };
         let batches = read(&self.partition, wanted, || async {}).await.map_err(|error| error.code)?;
         Ok(batches.next_offset)
     }
@@ -305,7 +306,7 @@ async fn a_damaged_segment_stays_on_the_disk_until_it_is_uploaded_again() {
     fixture.append(3);
     fixture.step().await;
     let damaged = fixture.partition.manifest().await.unwrap().segments()[1].id.clone();
-    thalweg_tier::delete(fixture.tier.objects(), vec![damaged.log_key()]).await.unwrap();
+    thalweg_object_store::delete(fixture.tier.objects(), vec![damaged.log_key()]).await.unwrap();
     fixture.partition.tier().note_damage(damaged);
     assert_eq!(fixture.release_local().await, Offset(1));
 

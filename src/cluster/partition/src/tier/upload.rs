@@ -8,11 +8,11 @@ use bytes::Bytes;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use thalweg_core::batch::empty_batch;
-use thalweg_core::{BrokerId, ErrorCode, LeaderEpoch, Offset, Timestamp};
 use thalweg_log::{LogRead, ReadBound};
+use thalweg_object_store::{CHUNK_BYTES, EndState, Manifest, Segment, SegmentId, TierError};
 use thalweg_runtime::blocking;
-use thalweg_tier::{CHUNK_BYTES, EndState, Manifest, Segment, SegmentId, TierError};
+use thalweg_types::batch::empty_batch;
+use thalweg_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Timestamp};
 
 /// A commit follows after this many segments, at the latest.
 const SEGMENTS_PER_COMMIT: usize = 32;
@@ -21,7 +21,7 @@ const BYTES_PER_COMMIT: u64 = 256 << 20;
 
 /// Where the records of an upload come from.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Source {
+pub(super) enum UploadSource {
     Disk,
     Replica(BrokerId),
     /// Nobody has them. Batches without records take their offsets.
@@ -55,7 +55,7 @@ impl Leader<'_> {
             let copied = async {
                 let all = next.epochs().entries().iter().chain(&epochs).copied().collect();
                 let state = EndState { epochs: all, producers: self.producers_at(range.end).await? };
-                self.copy(Source::Disk, range, &state, upload.last_written).await
+                self.copy(UploadSource::Disk, range, &state, upload.last_written).await
             };
             match copied.await {
                 Ok(segment) => {
@@ -100,7 +100,7 @@ impl Leader<'_> {
         let is_lost = copied.is_none();
         next.append(match copied {
             Some(segment) => segment,
-            None => self.copy(Source::Nowhere, gap.clone(), &state, last_written).await?,
+            None => self.copy(UploadSource::Nowhere, gap.clone(), &state, last_written).await?,
         })?;
         let committed = self.commit(next, Some(LeaderEpoch::NONE)).await?;
         if is_lost {
@@ -128,10 +128,11 @@ impl Leader<'_> {
         state: &EndState,
         last_written: Timestamp,
     ) -> Result<Option<Segment>, TierError> {
-        let others =
-            other_replicas::others(&self.context.engine, self.partition).into_iter().map(Source::Replica);
+        let others = other_replicas::others(&self.context.engine, self.partition)
+            .into_iter()
+            .map(UploadSource::Replica);
         let mut unanswered = None;
-        for source in [Source::Disk].into_iter().chain(others) {
+        for source in [UploadSource::Disk].into_iter().chain(others) {
             match self.copy(source, range.clone(), state, last_written).await {
                 Ok(segment) => return Ok(Some(segment)),
                 Err(TierError::Log { code: ErrorCode::OffsetOutOfRange, .. } | TierError::Source { .. }) => {}
@@ -144,7 +145,7 @@ impl Leader<'_> {
 
     pub(super) async fn copy(
         &self,
-        source: Source,
+        source: UploadSource,
         range: Range<Offset>,
         state: &EndState,
         last_written: Timestamp,
@@ -153,7 +154,8 @@ impl Leader<'_> {
         let id = SegmentId { folder, base: range.start, leader_epoch: self.epoch, attempt: rand::random() };
         let read = |at| self.read(source, at..range.end);
         let segment =
-            thalweg_tier::upload(self.tier.objects(), id, (range.end, state), last_written, read).await?;
+            thalweg_object_store::upload(self.tier.objects(), id, (range.end, state), last_written, read)
+                .await?;
         self.tier.counts().uploaded_bytes.fetch_add(segment.bytes, Ordering::Relaxed);
         Ok(segment)
     }
@@ -161,7 +163,7 @@ impl Leader<'_> {
     /// Reads the next batches of a range.
     async fn read(
         &self,
-        source: Source,
+        source: UploadSource,
         Range { start: at, end }: Range<Offset>,
     ) -> Result<LogRead, TierError> {
         let (engine, log) = (&self.context.engine, Arc::clone(self.partition.log()));
@@ -177,14 +179,14 @@ impl Leader<'_> {
             log_end_offset: last_stable_offset,
         };
         match source {
-            Source::Disk => {
+            UploadSource::Disk => {
                 let read = blocking::run(move || log.read(at, CHUNK_BYTES, ReadBound::StoredStable, true));
                 let read = read.await.map_err(stopped)??;
                 // Producers come first if the processors are busy.
                 tokio::time::sleep(engine.bulk_reads.reserve(read.data.len())).await;
                 Ok(read)
             }
-            Source::Replica(id) => {
+            UploadSource::Replica(id) => {
                 let answer = other_replicas::read_for_upload(engine, self.partition, id, at).await;
                 let answer = answer.map_err(|error| TierError::Log {
                     code: error.code,
@@ -194,7 +196,7 @@ impl Leader<'_> {
                     ),
                 })?;
                 let is_behind = answer.log_start_offset <= at.get() && answer.last_stable_offset < end.get();
-                let aborted = thalweg_tier::decode_aborted(answer.aborted)
+                let aborted = thalweg_object_store::decode_aborted(answer.aborted)
                     .filter(|_| !is_behind)
                     .ok_or_else(|| TierError::Log {
                         code: ErrorCode::OffsetNotAvailable,
@@ -202,7 +204,7 @@ impl Leader<'_> {
                     })?;
                 Ok(made(answer.record_batches, Offset(answer.last_stable_offset), aborted))
             }
-            Source::Nowhere => {
+            UploadSource::Nowhere => {
                 let last = Offset(end.get() - 1).min(at.advance(i64::from(i32::MAX) - 1));
                 // A reader continues with this epoch. With an earlier one, its position would count as diverged.
                 let known = self.partition.epoch_of_record(last);

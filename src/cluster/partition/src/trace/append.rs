@@ -6,9 +6,9 @@ use crate::replicas::{Partition, Role};
 use opentelemetry::trace::{Link, SpanBuilder, SpanContext, Status, TraceContextExt};
 use opentelemetry::{Context, KeyValue};
 use std::time::SystemTime;
-use thalweg_client::trace::remote;
 use thalweg_log::Appended;
 use thalweg_proto::ApiError;
+use thalweg_trace::remote;
 
 /// The span of one append. It ends when the batch is in the log, or when the batch is refused.
 #[derive(Debug)]

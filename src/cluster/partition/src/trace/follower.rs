@@ -5,9 +5,9 @@ use super::{Traces, attributes};
 use opentelemetry::KeyValue;
 use opentelemetry::global::BoxedSpan;
 use opentelemetry::trace::{Span, SpanBuilder, Status};
-use thalweg_client::trace::{parse, remote};
-use thalweg_core::{BrokerId, LeaderEpoch, TopicPartition};
 use thalweg_proto::internal::v1::BatchTrace;
+use thalweg_trace::{parse, remote};
+use thalweg_types::{BrokerId, LeaderEpoch, TopicPartition};
 
 impl Traces {
     /// Starts the spans of traced batches that are about to be appended here. `epoch` is the leader epoch.

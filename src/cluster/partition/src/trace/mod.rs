@@ -14,11 +14,11 @@ mod partition;
 pub use append::AppendSpan;
 pub use follower::FollowerSpans;
 pub use partition::{TracedBatch, Traces};
-pub use thalweg_client::trace::Tracing;
+pub use thalweg_trace::Tracing;
 
 use opentelemetry::KeyValue;
-use thalweg_client::trace::{messaging, partition_id};
-use thalweg_core::{BrokerId, LeaderEpoch, TopicPartition};
+use thalweg_trace::{messaging, partition_id};
+use thalweg_types::{BrokerId, LeaderEpoch, TopicPartition};
 
 /// The attributes that every span of a broker has.
 fn attributes(

@@ -1,7 +1,7 @@
 //! Decides when the spans of an appended batch end. The span of a follower ends when the follower has the
 //! batch. The last span ends when the high watermark has passed the batch. `S` is the type of a span.
 
-use thalweg_core::{BrokerId, Offset};
+use thalweg_types::{BrokerId, Offset};
 
 /// A batch with open spans.
 #[derive(Debug)]

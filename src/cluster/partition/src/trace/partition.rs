@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::SystemTime;
-use thalweg_client::trace::to_wire;
-use thalweg_core::{BrokerId, LeaderEpoch, Offset};
 use thalweg_log::Appended;
 use thalweg_proto::internal::v1 as internal;
+use thalweg_trace::to_wire;
+use thalweg_types::{BrokerId, LeaderEpoch, Offset};
 
 /// The most traced batches of one partition that may wait for their commit. A batch beyond this limit has
 /// only its append span.
@@ -154,7 +154,7 @@ fn end_all(batches: impl IntoIterator<Item = OpenSpans<Context>>, why: &'static 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_client::trace::{parse, remote};
+    use thalweg_trace::{parse, remote};
 
     /// A batch that ends at offset `last`. Its spans are not recorded.
     fn batch(last: i64) -> TracedBatch {

@@ -3,7 +3,7 @@
 use super::CleanerCounts;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_client::controllers::ClusterClock;
+use thalweg_controller_client::ClusterClock;
 use thalweg_log::{
     CleanJob, CleanStep, DEFAULT_DEDUPE_BUFFER_BYTES, LogManager, MIN_DEDUPE_BUFFER_BYTES, Pace,
 };

@@ -7,6 +7,7 @@
 //!                                                    └► retention and deletions: at once
 //!   space again ──► paused replicas follow again, from their log end
 //! ```
+//! A replica that a reassignment adds is paused earlier, by its stream, and is resumed here too.
 
 use crate::engine::Engine;
 use crate::problems::ProblemKind;
@@ -31,6 +32,8 @@ const REFUSAL_COUNTS_FOR: Duration = Duration::from_secs(10);
 /// The least space for records that a full disk must have again before it takes records, in bytes. If a
 /// quarter of the reserved space is more, that counts instead.
 const MIN_ROOM: u64 = 64 << 10;
+/// The space that a paused move must have again before it continues, in bytes.
+const MIN_ROOM_FOR_MOVES: u64 = 2 << 20;
 
 /// One disk, as it was at the last check.
 #[derive(Debug, Clone, Copy, Default)]
@@ -77,10 +80,9 @@ pub async fn watch(engine: Arc<Engine>) -> Result<(), JoinError> {
         }
         for room in engine.replicas.logs().disk_spaces() {
             let disk = disks.entry(room.path.clone()).or_default();
-            let was_full = disk.is_full;
             if disk.update(&room, Instant::now()) {
                 handle_full_disk(&engine, &room).await?;
-            } else if was_full {
+            } else {
                 handle_free_space(&engine, &room.path);
             }
         }
@@ -127,8 +129,11 @@ fn has_spare_space(room: &DiskSpaceState) -> bool {
 
 fn handle_free_space(engine: &Engine, dir: &Path) {
     engine.problems.clear(ProblemKind::FullDisk, &dir.to_string_lossy());
-    for partition in engine.replicas.served() {
-        if partition.log().data_dir() == dir {
+    let has_room_for_moves = engine.replicas.logs().room_for_moves(dir) >= MIN_ROOM_FOR_MOVES;
+    for partition in engine.replicas.paused() {
+        if partition.log().data_dir() == dir
+            && (has_room_for_moves || !partition.role().is_arriving(engine.me))
+        {
             engine.replicas.pause(&partition, None);
         }
     }

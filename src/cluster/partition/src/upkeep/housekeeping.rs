@@ -4,7 +4,7 @@ use crate::replicas::ReplicaManager;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_client::controllers::ClusterClock;
+use thalweg_controller_client::ClusterClock;
 use thalweg_log::LogManager;
 use thalweg_runtime::{Shutdown, blocking};
 use tokio::task::JoinError;

@@ -3,10 +3,10 @@
 use crate::replicas::ReplicaManager;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_client::controllers::{ClusterClock, MetadataStore};
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::{BrokerEpoch, BrokerId};
+use thalweg_controller_client::{ClusterClock, MetadataStore};
+use thalweg_metadata::MetadataImage;
 use thalweg_runtime::{Shutdown, blocking};
+use thalweg_types::{BrokerEpoch, BrokerId};
 use tokio::sync::watch;
 use tokio::task::JoinError;
 

@@ -18,7 +18,7 @@ use raft::eraftpb::{Entry, Message, MessageType};
 use raft::{ProgressState, RawNode, SnapshotStatus, StateRole};
 use std::collections::BTreeMap;
 use std::iter::Peekable;
-use thalweg_core::NodeId;
+use thalweg_types::NodeId;
 use tokio::sync::watch;
 
 /// If the leader's process has ended, the voters start their elections this many ticks apart. This is enough

@@ -8,7 +8,7 @@ use crate::store::{ConfState, RaftStore};
 use crate::transport::Transport;
 use crate::types::{Membership, MembershipChange, Progress};
 use crate::wire;
-use thalweg_core::NodeId;
+use thalweg_types::NodeId;
 
 impl<S: RaftStore, M: StateMachine, T: Transport> Core<S, M, T> {
     pub(super) fn change_membership(&mut self, change: MembershipChange, reply: Reply<Membership>) {

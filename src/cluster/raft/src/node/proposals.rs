@@ -5,7 +5,7 @@ use crate::error::RaftError;
 use crate::handle::Reply;
 use bytes::Bytes;
 use std::collections::VecDeque;
-use thalweg_core::NodeId;
+use thalweg_types::NodeId;
 use tokio::sync::OwnedSemaphorePermit;
 
 struct Waiting<O> {

@@ -5,7 +5,7 @@
 use crate::error::RaftError;
 use crate::handle::Reply;
 use std::collections::VecDeque;
-use thalweg_core::NodeId;
+use thalweg_types::NodeId;
 
 /// The most confirmation rounds in progress at a time. Further reads share the next round.
 const MAX_ROUNDS: usize = 16;

@@ -15,7 +15,7 @@ use crate::store::{RaftStore, WriteBatch};
 use crate::transport::{MessageClass, Transport};
 use crate::wire;
 use raft::eraftpb::{Message, Snapshot};
-use thalweg_core::NodeId;
+use thalweg_types::NodeId;
 
 impl<S: RaftStore, M: StateMachine, T: Transport> Core<S, M, T> {
     /// Processes one Ready. Returns `false` if there is none.

@@ -5,19 +5,17 @@
 //!   ├ membership               ├──────┘            │         commit is in [snapshot index, last index]
 //!   └ data                     kept tail     last index
 //! ```
-//! There are two implementations, [`SledStore`] and [`MemStore`]. One conformance suite tests both.
+//! There are two implementations, [`SledStore`] and `MemStore` of `tests/doubles`. One conformance suite tests both.
 
-mod mem;
 mod record;
 mod sled;
 
-pub use mem::{MemDisk, MemStore, WritePoint};
 pub use record::{ConfState, EntryKind, HardState, LogEntry, SnapshotMeta};
 pub use sled::SledStore;
 
 use crate::error::StoreError;
 use bytes::Bytes;
-use thalweg_core::{ClusterId, NodeId};
+use thalweg_types::{ClusterId, NodeId};
 
 /// The owner of a store. Written when the store is created, and checked when it is opened.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,7 +37,7 @@ impl std::fmt::Display for Identity {
 
 impl Identity {
     /// The identity of a store after it was opened as `expected`. A known cluster id is kept.
-    fn opened_as(&self, expected: &Identity) -> Result<Identity, StoreError> {
+    pub fn opened_as(&self, expected: &Identity) -> Result<Identity, StoreError> {
         let same_cluster = match (&self.cluster_id, &expected.cluster_id) {
             (Some(found), Some(expected)) => found == expected,
             _ => true,

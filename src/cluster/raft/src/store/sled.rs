@@ -29,7 +29,7 @@ use files::Files;
 use keys::Key;
 use sled::{Batch, Db, Tree};
 use std::path::Path;
-use thalweg_core::{ClusterId, NodeId};
+use thalweg_types::{ClusterId, NodeId};
 
 /// The format of the stored records. A store with another format is rejected.
 pub const FORMAT: u32 = 1;

@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
-use thalweg_core::NodeId;
+use thalweg_memory_raft_store::{MemDisk, MemStore};
 use thalweg_raft::MembershipChange::AddVoter;
 use thalweg_raft::{
-    ConfState, EntryKind, HardState, LogEntry, MemDisk, MemStore, RaftConfig, RaftFailure, RaftStore, Role,
-    Snapshot, SnapshotMeta, WriteBatch,
+    ConfState, EntryKind, HardState, LogEntry, RaftConfig, RaftFailure, RaftStore, Role, Snapshot,
+    SnapshotMeta, WriteBatch,
 };
+use thalweg_types::NodeId;
 use tokio::time::sleep;
 
 const ALL: [u64; 3] = [1, 2, 3];

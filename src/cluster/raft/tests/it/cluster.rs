@@ -2,8 +2,8 @@
 
 use crate::harness::Cluster;
 use std::time::Duration;
-use thalweg_core::NodeId;
 use thalweg_raft::{MessageClass, RaftError, Role};
+use thalweg_types::NodeId;
 use tokio::time::sleep;
 
 const ALL: [u64; 3] = [1, 2, 3];

@@ -5,11 +5,12 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::{ClusterId, NodeId};
+use thalweg_memory_raft_store::{MemDisk, MemStore};
 use thalweg_raft::{
-    Identity, MemDisk, MemStore, MessageClass, RaftConfig, RaftError, RaftFailure, RaftHandle, RaftNode,
-    RaftStatus, RestoreError, Role, SnapshotParts, StateMachine, Transport,
+    Identity, MessageClass, RaftConfig, RaftError, RaftFailure, RaftHandle, RaftNode, RaftStatus,
+    RestoreError, Role, SnapshotParts, StateMachine, Transport,
 };
+use thalweg_types::{ClusterId, NodeId};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 

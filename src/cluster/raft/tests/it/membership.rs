@@ -1,9 +1,9 @@
 //! Tests of membership changes.
 
 use crate::harness::{Cluster, ids};
-use thalweg_core::NodeId;
 use thalweg_raft::MembershipChange::{AddLearner, AddVoter, Remove};
 use thalweg_raft::{RaftConfig, RaftError, Role};
+use thalweg_types::NodeId;
 
 fn often(config: &mut RaftConfig) {
     config.snapshot_every_entries = 10;

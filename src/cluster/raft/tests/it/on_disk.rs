@@ -4,8 +4,8 @@ use crate::harness::{Machine, Net, identity, ids, until};
 use bytes::Bytes;
 use std::path::Path;
 use std::time::Duration;
-use thalweg_core::NodeId;
 use thalweg_raft::{RaftConfig, RaftHandle, RaftNode, RaftThread, SledStore};
+use thalweg_types::NodeId;
 
 struct Node {
     handle: RaftHandle<usize>,

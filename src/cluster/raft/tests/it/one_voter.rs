@@ -4,11 +4,11 @@ use crate::harness::{Cluster, Machine, identity, ids, until};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use thalweg_core::NodeId;
+use thalweg_memory_raft_store::{MemDisk, MemStore, WritePoint};
 use thalweg_raft::{
-    MAX_COMMAND_BYTES, MemDisk, MemStore, NoTransport, RaftConfig, RaftError, RaftFailure, RaftNode, Role,
-    SledStore, WritePoint,
+    MAX_COMMAND_BYTES, NoTransport, RaftConfig, RaftError, RaftFailure, RaftNode, Role, SledStore,
 };
+use thalweg_types::NodeId;
 
 #[tokio::test(start_paused = true)]
 async fn it_leads_at_once_and_answers_after_applying() {

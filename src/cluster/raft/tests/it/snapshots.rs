@@ -4,11 +4,12 @@ use crate::harness::{Cluster, Machine, identity, ids, until};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use thalweg_core::{ClusterId, NodeId};
+use thalweg_memory_raft_store::{MemDisk, MemStore};
 use thalweg_raft::{
-    ConfState, HardState, Identity, LogEntry, MemDisk, MemStore, MessageClass, NoTransport, RaftConfig,
-    RaftNode, RaftStore, Snapshot, StoreError, Summary, WriteBatch,
+    ConfState, HardState, Identity, LogEntry, MessageClass, NoTransport, RaftConfig, RaftNode, RaftStore,
+    Snapshot, StoreError, Summary, WriteBatch,
 };
+use thalweg_types::{ClusterId, NodeId};
 use tokio::time::sleep;
 
 const ALL: [u64; 3] = [1, 2, 3];

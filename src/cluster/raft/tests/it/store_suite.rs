@@ -4,11 +4,12 @@ use crate::harness::identity;
 use bytes::Bytes;
 use proptest::prelude::*;
 use std::path::Path;
-use thalweg_core::{ClusterId, NodeId};
+use thalweg_memory_raft_store::{MemDisk, MemStore};
 use thalweg_raft::{
-    ConfState, EntryKind, HardState, Identity, LogEntry, MemDisk, MemStore, RaftStore, SledStore, Snapshot,
-    SnapshotMeta, StoreError, Summary, WriteBatch,
+    ConfState, EntryKind, HardState, Identity, LogEntry, RaftStore, SledStore, Snapshot, SnapshotMeta,
+    StoreError, Summary, WriteBatch,
 };
+use thalweg_types::{ClusterId, NodeId};
 
 type Opened = Result<Box<dyn RaftStore>, StoreError>;
 

@@ -3,9 +3,9 @@
 use crate::{ExtentError, SavedPartition, Series};
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use thalweg_core::batch::{BatchError, BatchIter, HEADER_LEN, crc_of};
-use thalweg_core::group::records::RecordError;
-use thalweg_core::{Offset, ProducerId};
+use thalweg_types::batch::{BatchError, BatchIter, HEADER_LEN, crc_of};
+use thalweg_types::shard::RecordError;
+use thalweg_types::{Offset, ProducerId};
 
 /// The largest size of an internal topic's batch after decompression.
 const MAX_INFLATED_BYTES: usize = 64 << 20;

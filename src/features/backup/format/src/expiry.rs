@@ -2,9 +2,9 @@
 
 use crate::{ObjectId, PointId, PointKey, Series};
 use std::collections::BTreeSet;
-use thalweg_core::Timestamp;
-use thalweg_core::planted::{Bug, planted};
-use thalweg_tier::TierError;
+use thalweg_object_store::TierError;
+use thalweg_types::Timestamp;
+use thalweg_types::planted::{Bug, planted};
 
 /// The most points that one round tries to delete. A store may refuse all deletions for months.
 const MAX_DELETED_POINTS: usize = 1_000;
@@ -25,7 +25,7 @@ pub async fn expire(series: &Series, cutoff: Timestamp) -> Result<(), TierError>
     let mut deleted = Ok(());
     if !expired.is_empty() {
         let keys = expired.iter().take(MAX_DELETED_POINTS).map(|key| series.point_path(*key));
-        deleted = thalweg_tier::delete(store, keys.collect()).await;
+        deleted = thalweg_object_store::delete(store, keys.collect()).await;
         points = series.points().await?;
     }
     // The objects of a later id may belong to a point that is still being uploaded.
@@ -41,7 +41,7 @@ pub async fn expire(series: &Series, cutoff: Timestamp) -> Result<(), TierError>
         return deleted;
     }
     let keys = unused.into_iter().map(|object| series.object_path(object));
-    deleted.and(thalweg_tier::delete(store, keys.collect()).await)
+    deleted.and(thalweg_object_store::delete(store, keys.collect()).await)
 }
 
 /// Removes the objects that `points` have from deleted points. A point uses only its own objects and those that

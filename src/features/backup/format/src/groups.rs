@@ -4,14 +4,18 @@ use crate::transactions::SavedTransactions;
 use crate::{ExtentError, Point, SavedPartition, SavedTopic, Series, batches};
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use thalweg_core::batch::{BatchBuilder, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::records::{GroupValue, RecordError};
-use thalweg_core::group::{Change, CommittedOffset, Group, GroupId, GroupRecord};
-use thalweg_core::queue::{Queue, QueueRecord, Time};
-use thalweg_core::transaction::{EndMarker, ProducerIdentity, UNKNOWN_MARKER};
-use thalweg_core::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, Timestamp, TopicPartition};
+use thalweg_group_rules::records::GroupValue;
+use thalweg_group_rules::{Change, CommittedOffset, Group, GroupRecord};
+use thalweg_queue_rules::{Queue, QueueRecord, Time};
+use thalweg_transaction_rules::ProducerIdentity;
+use thalweg_types::batch::{BatchBuilder, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::group::GroupId;
+use thalweg_types::shard::RecordError;
+use thalweg_types::transaction::{EndMarker, UNKNOWN_MARKER};
+use thalweg_types::{
+    LeaderEpoch, Offset, PartitionId, ProducerEpoch, Timestamp, TopicIdPartition, TopicPartition,
+};
 
 /// The size at which a batch of [`SavedShard::closing_batches`] is full.
 const BATCH_BYTES: usize = 512 << 10;
@@ -117,7 +121,7 @@ impl SavedShard {
                 batch.append(now, Some(&key), value.as_deref(), &[]);
             }
             let count = batch.record_count();
-            all.push(thalweg_core::batch::placed(&batch.finish(ProducerStamp::NONE), next, epoch));
+            all.push(thalweg_types::batch::placed(&batch.finish(ProducerStamp::NONE), next, epoch));
             next = next.advance(count.into());
         }
         all

@@ -2,7 +2,7 @@
 
 use crate::{Extent, LastBatch, MAX_SHARED_BYTES, SavedPartition};
 use serde::{Deserialize, Serialize};
-use thalweg_core::{LeaderEpoch, Offset};
+use thalweg_types::{LeaderEpoch, Offset};
 
 /// A compacted log is uploaded again when its extents have twice its size, and this much more.
 const COMPACTION_SLACK_BYTES: u64 = 1 << 20;

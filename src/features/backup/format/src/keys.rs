@@ -7,7 +7,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use thalweg_core::Timestamp;
+use thalweg_types::Timestamp;
 
 /// Names a restore point. It is the time at which the work on it began, in milliseconds, and is higher than the
 /// id of its parent.

@@ -1,4 +1,4 @@
-//! Restore points in an object store (ADR 62).
+//! Restore points in an object store (design/backup.md).
 //!
 //! ```text
 //!   Store ─► Series ─► Point ─► SavedTopic ─► SavedPartition ─► Extent ─► a range of a data object
@@ -26,7 +26,7 @@ pub use keys::{ObjectId, PointId, PointKey};
 pub use point::{Extent, LastBatch, Point, SavedPartition, SavedTopic};
 pub use retry::retried;
 pub use series::{ExtentError, ObjectSizes, Series, Store};
-pub use thalweg_tier::{StoreLocation, TierError};
+pub use thalweg_object_store::{StoreLocation, TierError};
 pub use writer::{MAX_OBJECT_BYTES, MAX_SHARED_BYTES, ObjectWriter, Place};
 
 /// Decodes any bytes as each structure that a backup has, for the fuzzer.

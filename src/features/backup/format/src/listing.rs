@@ -4,9 +4,9 @@ use crate::select::{Selector, storage_error};
 use crate::{Point, PointKey, SavedTopic, Series, Store, count};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::cmp::Reverse;
-use thalweg_core::Timestamp;
+use thalweg_object_store::TierError;
 use thalweg_proto::{ApiError, v1};
-use thalweg_tier::TierError;
+use thalweg_types::Timestamp;
 
 /// The most missing parts or gaps that a description names.
 const MAX_NAMED: usize = 100;

@@ -1,6 +1,6 @@
 //! [`Point`]: the content of a restore point.
 //!
-//! It is stored as MessagePack with field names, and with the checksum of `thalweg_tier::objects::put_checked`.
+//! It is stored as MessagePack with field names, and with the checksum of `thalweg_object_store::objects::put_checked`.
 //! A field must never be renamed, and a new one needs a default.
 
 use crate::{ObjectId, PointId};
@@ -8,13 +8,14 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use thalweg_core::access::{AccessChange, SET_ASIDE_ACCESS};
-use thalweg_core::batch::BatchHeader;
-use thalweg_core::config::Overrides;
-use thalweg_core::metadata::limits::MAX_PARTITIONS_PER_TOPIC;
-use thalweg_core::metadata::{LeadershipId, Position};
-use thalweg_core::{LeaderEpoch, MetadataVersion, Offset, PartitionId, TopicId, TopicName, msgpack};
-use thalweg_tier::objects::MAX_BYTES;
+use thalweg_metadata::access::SET_ASIDE_ACCESS;
+use thalweg_metadata::{LeadershipId, Position};
+use thalweg_object_store::objects::MAX_BYTES;
+use thalweg_types::access::AccessChange;
+use thalweg_types::batch::BatchHeader;
+use thalweg_types::config::Overrides;
+use thalweg_types::limits::MAX_PARTITIONS_PER_TOPIC;
+use thalweg_types::{LeaderEpoch, MetadataVersion, Offset, PartitionId, TopicId, TopicName, msgpack};
 
 /// The state of a cluster at one moment.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -64,7 +65,7 @@ pub struct SavedPartition {
     /// Whether any record has had a message id.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_message_ids: bool,
-    /// The message ids of the records below `start`, while they still count (ADR 59). Each id is a record.
+    /// The message ids of the records below `start`, while they still count. Each id is a record.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub id_extents: Vec<Extent>,
     /// Why the partition lacks records that it had at the moment of the point.

@@ -3,8 +3,8 @@
 use crate::{ObjectId, ObjectSizes, ObjectWriter, Point, PointId, Series};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
-use thalweg_core::crc32c;
-use thalweg_tier::{TierError, objects};
+use thalweg_object_store::{TierError, objects};
+use thalweg_types::crc32c;
 
 /// The most objects that are read for one point.
 const MAX_OBJECTS: usize = 16;

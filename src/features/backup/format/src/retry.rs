@@ -1,7 +1,7 @@
 //! Repeats requests to the store, so that a short outage does not waste a long upload.
 
 use std::time::Duration;
-use thalweg_tier::TierError;
+use thalweg_object_store::TierError;
 
 /// The pauses between the attempts. The store's client retries quickly within each.
 const PAUSES: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(3)];

@@ -1,9 +1,9 @@
 //! Finds the series and the points that a user means.
 
 use crate::{PointId, PointKey, Series, Store};
-use thalweg_core::{ErrorCode, Timestamp};
+use thalweg_object_store::TierError;
 use thalweg_proto::ApiError;
-use thalweg_tier::TierError;
+use thalweg_types::{ErrorCode, Timestamp};
 
 /// The most series that an error names.
 const MAX_NAMED: usize = 10;

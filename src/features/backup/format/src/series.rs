@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
-use thalweg_core::metadata::{Continuity, MetadataImage};
-use thalweg_core::{Offset, Retriable};
-use thalweg_tier::{Key, ObjectStore, TierError, objects};
+use thalweg_metadata::{Continuity, MetadataImage};
+use thalweg_object_store::{Key, ObjectStore, TierError, objects};
+use thalweg_types::{Offset, Retriable};
 
 /// The folder of all backups in a store. Tiered storage can use the same store.
 const ROOT: &str = "backups";

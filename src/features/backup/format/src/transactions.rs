@@ -2,12 +2,11 @@
 
 use crate::{ExtentError, Point, Series, batches};
 use std::collections::BTreeMap;
-use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::transaction::{
-    InSharedEpoch, Outcome, ProducerIdentity, TransactionMetadata, TransactionRecord,
-};
-use thalweg_core::{ProducerId, TopicPartition};
+use thalweg_transaction_rules::{InSharedEpoch, ProducerIdentity, TransactionMetadata, TransactionRecord};
+use thalweg_types::internal_topics::TRANSACTIONS_TOPIC;
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{ProducerId, TopicPartition};
 
 /// The state of all transactional ids at the moment of a point.
 #[derive(Debug, Default)]

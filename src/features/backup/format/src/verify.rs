@@ -2,9 +2,9 @@
 
 use crate::{Extent, ExtentError, LastBatch, Point, Series};
 use futures_util::StreamExt;
-use thalweg_core::TopicPartition;
-use thalweg_core::batch::BatchIter;
-use thalweg_tier::TierError;
+use thalweg_object_store::TierError;
+use thalweg_types::TopicPartition;
+use thalweg_types::batch::BatchIter;
 
 /// How many extents are downloaded at the same time.
 const PARALLEL_READS: usize = 16;

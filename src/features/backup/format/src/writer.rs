@@ -3,8 +3,8 @@
 use crate::{ObjectId, PointId, Series, retried};
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use thalweg_core::crc32c;
-use thalweg_tier::{TierError, objects};
+use thalweg_object_store::{TierError, objects};
+use thalweg_types::crc32c;
 use tokio::task::JoinSet;
 
 /// The largest size of an object, unless it has one larger batch.

@@ -1,11 +1,11 @@
-//! Takes restore points of the cluster, and restores from them (ADR 62).
+//! Takes restore points of the cluster, and restores from them (design/backup.md).
 //!
 //! ```text
-//!   the first active broker          every broker
+//!   the elected broker               every broker
 //!   take::schedule ─► take::point ─► take::leader (holds commits, notes the ends) ─► take::upload
 //!   restore::drive ────────────────► restore::copy (appends the saved batches)
 //! ```
-//! `thalweg-backup` has the format, and all that needs no cluster.
+//! `thalweg-backup-format` has the format, and all that needs no cluster.
 #![forbid(unsafe_code)]
 
 mod peer;
@@ -13,23 +13,22 @@ mod restore;
 mod take;
 
 pub use take::TakeCounts;
-pub use thalweg_backup::Store;
+pub use thalweg_backup_format::Store;
 
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_backup::select::storage_error;
-use thalweg_backup::{Series, listing};
-use thalweg_cluster_logs::api::check_level;
+use thalweg_backup_format::select::storage_error;
+use thalweg_backup_format::{Series, listing};
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_cluster_logs::{CallFuture, LocalBroker};
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::backup::BackupChange;
-use thalweg_core::metadata::features::BACKUP_LEVEL;
-use thalweg_core::{BrokerId, ErrorCode, PartitionId, TopicId};
-use thalweg_partition::Engine;
+use thalweg_cluster_logs::{BrokerContext, CallFuture, LocalBroker};
+use thalweg_cluster_tasks::ClusterTasks;
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::backup::BackupChange;
+use thalweg_offset_import::OffsetImporter;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::{ErrorCode, PartitionId, TopicId};
 use tokio::time::Instant;
 
 /// The time limit of a change of the metadata.
@@ -51,22 +50,12 @@ pub struct BackupSettings {
     pub retention: Duration,
 }
 
-/// The groups and queues of the cluster, as a restore of chosen topics needs them.
-pub trait Readers: Send + Sync {
-    /// Gives a group, or else a queue, its offsets in topics that are being restored.
-    fn restore_offsets<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: v1::CommitOffsetsRequest,
-        is_queue: bool,
-    ) -> CallFuture<'a, v1::CommitOffsetsResponse>;
-}
-
 /// The backups of one broker.
 pub struct Backups {
     local: Arc<LocalBroker>,
-    engine: Arc<Engine>,
-    readers: Arc<dyn Readers>,
+    context: BrokerContext,
+    tasks: Arc<ClusterTasks>,
+    offsets: Arc<OffsetImporter>,
     settings: BackupSettings,
     runs: take::Runs,
     cuts: take::Cuts,
@@ -76,11 +65,17 @@ pub struct Backups {
 
 impl Backups {
     /// Creates the feature. Starts no task: see [`watch`](Self::watch).
-    pub fn new(local: Arc<LocalBroker>, readers: Arc<dyn Readers>, settings: BackupSettings) -> Backups {
+    pub fn new(
+        local: Arc<LocalBroker>,
+        tasks: Arc<ClusterTasks>,
+        offsets: Arc<OffsetImporter>,
+        settings: BackupSettings,
+    ) -> Backups {
         Backups {
-            engine: Arc::clone(&local.engine),
+            context: local.context.clone(),
             local,
-            readers,
+            tasks,
+            offsets,
             settings,
             runs: take::Runs::default(),
             cuts: take::Cuts::default(),
@@ -94,9 +89,8 @@ impl Backups {
         Box::pin(async move {
             tokio::select! {
                 () = take::schedule(&self) => {}
-                () = take::watch_age(&self) => {}
                 () = restore::watch(&self) => {}
-                () = self.engine.shutdown.triggered() => {}
+                () = self.context.shutdown.triggered() => {}
             }
             self.cuts.abandon();
         })
@@ -109,7 +103,6 @@ impl Backups {
         request: v1::CreateRestorePointRequest,
     ) -> CallFuture<'a, v1::CreateRestorePointResponse> {
         Box::pin(async move {
-            self.check_level()?;
             self.store()?;
             peer::create(self, request.ticket).await
         })
@@ -164,9 +157,9 @@ impl Backups {
 
     /// The state of the backups, by this broker's metadata and settings.
     pub fn status(&self) -> v1::BackupStatus {
-        let image = self.engine.metadata.image();
+        let image = self.context.metadata.image();
         let interval = self.settings.interval.filter(|_| self.settings.store.is_some());
-        let age = |time| self.engine.clock.now().millis_since(time).max(0);
+        let age = |time| self.context.clock.now().millis_since(time).max(0);
         v1::BackupStatus {
             is_enabled: self.settings.store.is_some(),
             interval_ms: interval
@@ -180,10 +173,6 @@ impl Backups {
     /// The counters for the metrics.
     pub fn counts(&self) -> &TakeCounts {
         &self.counts
-    }
-
-    fn check_level(&self) -> Result<(), ApiError> {
-        check_level(&self.engine, BACKUP_LEVEL, "backups")
     }
 
     /// The store to which points are written.
@@ -204,7 +193,7 @@ impl Backups {
 
     fn no_store(&self, flag: &str) -> ApiError {
         let message =
-            format!("broker {} has no store for backups; start all brokers with {flag}", self.engine.me);
+            format!("broker {} has no store for backups; start all brokers with {flag}", self.context.me);
         ApiError::new(ErrorCode::Unsupported, message)
     }
 
@@ -213,7 +202,7 @@ impl Backups {
         let Some(store) = &self.settings.store else { return Ok(None) };
         // Without the controllers, the last known metadata has to do.
         self.local.wait_for_current_metadata().await;
-        let own = store.own_series(&self.engine.metadata.snapshot()).await.map_err(storage_error)?;
+        let own = store.own_series(&self.context.metadata.snapshot()).await.map_err(storage_error)?;
         Ok(own.map(|(series, ..)| series))
     }
 
@@ -223,7 +212,7 @@ impl Backups {
             let message = "the controllers do not confirm the metadata; retry";
             return Err(ApiError::new(ErrorCode::ControllerNotAvailable, message));
         }
-        Ok(self.engine.metadata.snapshot())
+        Ok(self.context.metadata.snapshot())
     }
 
     /// Changes the metadata, and waits until this broker has the change.
@@ -231,29 +220,6 @@ impl Backups {
         let version = self.local.controller.change_backup(change, CHANGE_TIME).await?;
         self.local.wait_applied(version.get(), Instant::now() + CHANGE_TIME).await
     }
-
-    /// Whether this broker takes the points and drives the restores.
-    fn is_first(&self, image: &MetadataImage) -> bool {
-        first_broker(image) == Some(self.engine.me)
-    }
-
-    /// Waits until the metadata meets a condition.
-    async fn wait_for_image(&self, is_wanted: impl Fn(&MetadataImage) -> bool) -> Arc<MetadataImage> {
-        let mut versions = self.engine.metadata.watch();
-        loop {
-            let image = self.engine.metadata.snapshot();
-            if is_wanted(&image) {
-                return image;
-            }
-            if versions.changed().await.is_err() {
-                return std::future::pending().await;
-            }
-        }
-    }
-}
-
-fn first_broker(image: &MetadataImage) -> Option<BrokerId> {
-    image.active_brokers().next().map(|broker| broker.id)
 }
 
 /// A length as a field of a message.

@@ -1,19 +1,20 @@
 //! The calls between brokers. Each is a step and its result, as MessagePack with field names.
 
+use crate::Backups;
 use crate::restore::{self, BrokerProgress};
 use crate::take::{self, CutId, NotedLog, UploadPlan, UploadState};
-use crate::{Backups, first_broker};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-use thalweg_cluster_logs::peers::failure::Failure;
-use thalweg_core::{BrokerId, ErrorCode, MetadataVersion, msgpack};
+use thalweg_cluster_logs::peers::failure::PeerError;
+use thalweg_cluster_tasks::elected;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::backup_peer_service_client::BackupPeerServiceClient;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::{BrokerId, ErrorCode, MetadataVersion, msgpack};
 use tokio::time::Instant;
 use tonic_prost::prost::Message;
 
@@ -93,10 +94,12 @@ pub async fn restore_progress(
     call(backups, broker, Step::RestoreProgress { restore_id }, STEP_TIME).await
 }
 
-/// Asks the first active broker for a point.
+/// Asks the elected broker for a point.
 pub async fn create(backups: &Backups, ticket: u64) -> Result<v1::CreateRestorePointResponse, ApiError> {
-    let first = first_broker(&backups.engine.metadata.image()).unwrap_or(backups.engine.me);
-    let bytes: Vec<u8> = call(backups, first, Step::Create { ticket }, STEP_TIME).await?;
+    let Some(broker) = elected(&backups.context.metadata.snapshot()) else {
+        return Err(ApiError::new(ErrorCode::LeaderNotAvailable, "no broker is active at the moment; retry"));
+    };
+    let bytes: Vec<u8> = call(backups, broker, Step::Create { ticket }, STEP_TIME).await?;
     v1::CreateRestorePointResponse::decode(&bytes[..]).map_err(malformed)
 }
 
@@ -115,7 +118,7 @@ fn send(
     step: Step,
     within: Duration,
 ) -> BoxFuture<'_, Result<Bytes, ApiError>> {
-    if broker == backups.engine.me {
+    if broker == backups.context.me {
         return take_step(backups, step).boxed();
     }
     let request = internal::TakeStepRequest { step: encode(&step) };
@@ -124,7 +127,7 @@ fn send(
         client.take_step(request).await
     };
     let call = backups.local.peers.call(broker, Instant::now() + within, request, take_step);
-    call.map(|response| response.map(|response| response.result).map_err(Failure::into_error)).boxed()
+    call.map(|response| response.map(|response| response.result).map_err(PeerError::into_error)).boxed()
 }
 
 /// Serves TakeStep.
@@ -141,16 +144,16 @@ async fn take_step(backups: &Backups, step: Step) -> Result<Bytes, ApiError> {
         Step::Ping(version) => {
             if backups.local.wait_applied(version.get(), Instant::now() + APPLY_TIME).await.is_err() {
                 let message =
-                    format!("broker {} has not applied the newest metadata; retry", backups.engine.me);
+                    format!("broker {} has not applied the newest metadata; retry", backups.context.me);
                 return Err(ApiError::new(ErrorCode::RequestTimedOut, message));
             }
             encode(&stores(backups))
         }
         Step::Hold { cut, limit } => {
-            cuts.hold(&backups.engine, cut, limit);
+            cuts.hold(&backups.local.partitions, cut, limit);
             encode(&())
         }
-        Step::Note(cut) => encode(&cuts.note(&backups.engine, cut)?),
+        Step::Note(cut) => encode(&cuts.note(&backups.local.partitions, cut)?),
         Step::Release(cut) => encode(&cuts.release(cut, &backups.counts)?),
         Step::Upload(cut, plan) => encode(&cuts.upload(backups, cut, plan).await?),
         Step::Create { ticket } => encode(&take::request(backups, ticket).await?.encode_to_vec()),

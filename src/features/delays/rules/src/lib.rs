@@ -1,5 +1,5 @@
-//! Delayed records (ADR 52). They wait in a shard, which is a partition of the compacted topic `__delayed`, until its
-//! leader appends them to their own partition.
+//! Delayed records (design/writes.md). They wait in a shard, which is a partition of the compacted topic
+//! `__delayed`, until its leader appends them to their own partition.
 //!
 //! ```text
 //!   write ──► waiting record ──due──► delivery (which records, which producer epoch) ──appended──► tombstones
@@ -7,33 +7,21 @@
 //! ```
 //!
 //! A [`Shard`] is built only from the batches of its log, when it is loaded and after each append.
+#![forbid(unsafe_code)]
 
-mod clock;
 mod message_ids;
-mod request;
 mod shard;
 pub mod stored;
 #[cfg(test)]
 mod tests;
 mod waiting;
 
-pub use clock::{JumpGuard, TimeRange, WRONG_CLOCK_MS};
-pub use message_ids::{IdDigest, IdStatus, RecentIds};
-pub use request::{
-    AFTER_HEADER, AT_HEADER, DUE_HEADER, Delay, DelayError, Due, ID_HEADER, MAX_DELAY_MS, MAX_ID_BYTES,
-    TIMESTAMP_HEADER, id_prefix,
-};
+pub use message_ids::{ContentChecksum, IdDigest, IdStatus, RecentIds};
 pub use shard::{MAX_SHARD_MEMORY, SequenceFault, Shard};
 pub use waiting::Waiting;
 
-use crate::partitioner::murmur2;
-use crate::{Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicId};
-
-/// The most shards of a cluster.
-pub const MAX_SHARDS: i32 = 8;
-
-/// The most bytes of one record, without compression.
-pub const MAX_RECORD_BYTES: usize = 4 << 20;
+use thalweg_types::partitioner::murmur2;
+use thalweg_types::{Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicId};
 
 /// The partition that records wait for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

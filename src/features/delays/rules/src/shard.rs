@@ -2,10 +2,11 @@
 
 use super::stored::{self, Change, Fingerprint, LastSequence};
 use super::{RecentIds, Target, Waiting};
-use crate::batch::{BatchError, BatchHeader, BatchRef, RecordView};
-use crate::transaction::{EndMarker, Outcome};
-use crate::{ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
+use thalweg_types::batch::{BatchError, BatchHeader, BatchRef, RecordView};
+use thalweg_types::message_id::IdFingerprint;
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicName};
 
 /// The memory of a shard's index from which it takes no more records, in bytes.
 pub const MAX_SHARD_MEMORY: usize = 128 << 20;
@@ -150,7 +151,11 @@ impl Shard {
             }
             Change::Waiting(place, None) => self.change(target, |waiting| waiting.remove(place)),
             Change::Delivery(delivery) => self.change(target, |waiting| waiting.delivery = delivery),
-            Change::MessageId(id, Some(end)) => self.message_ids.insert((target, id), end, transaction),
+            Change::MessageId(id, Some(end)) => {
+                let fingerprint = IdFingerprint::stored(record.headers.iter());
+                let content = stored::content_of(record);
+                self.message_ids.insert((target, id), end, fingerprint, content, transaction);
+            }
             Change::MessageId(id, None) => self.message_ids.remove((target, id)),
             Change::Producer(id, None) => {
                 self.producers.remove(&(id, target));

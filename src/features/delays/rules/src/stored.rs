@@ -9,20 +9,24 @@
 //! | 4, a message id (from feature level 19) | its hash, 16 bytes | the end of its window `i64` |
 //!
 //! A waiting record has the headers of the user's record. A producer's record can have the header `batch` with a
-//! [`Fingerprint`]: first sequence `i32`, checksum `u32`. The timestamp of each record tells when it was stored.
+//! [`Fingerprint`]: first sequence `i32`, checksum `u32`. A message id can have a header with its [`IdFingerprint`],
+//! and the header `content` with a [`ContentChecksum`] `u32`.
+//! The timestamp of each record tells when it was stored.
 
-use super::waiting::MAX_DUE;
-use super::{Delivery, IdDigest, Place, Target};
-use crate::batch::{BatchBuilder, HEADER_LEN, Header, ProducerStamp, RecordView};
-use crate::compression::Compression;
-use crate::{Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicId, crc32c};
+use super::{ContentChecksum, Delivery, IdDigest, Place, Target};
 use bytes::{Buf, BufMut, Bytes};
+use thalweg_types::batch::{BatchBuilder, HEADER_LEN, Header, ProducerStamp, RecordView};
+use thalweg_types::compression::Compression;
+use thalweg_types::delay::MAX_DUE;
+use thalweg_types::message_id::{IdFingerprint, stored_fingerprint_header};
+use thalweg_types::{Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicId, crc32c};
 
 const WAITING: u8 = 1;
 const DELIVERY: u8 = 2;
 const PRODUCER: u8 = 3;
 const MESSAGE_ID: u8 = 4;
 const FINGERPRINT_HEADER: &[u8] = b"batch";
+const CONTENT_HEADER: &[u8] = b"content";
 
 /// A user's record while it waits, without its headers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,6 +82,12 @@ impl Fingerprint {
         let mut bytes = record.headers.iter().find(|header| header.key == FINGERPRINT_HEADER)?.value?;
         Some(Fingerprint { first: Sequence(bytes.try_get_i32().ok()?), checksum: bytes.try_get_u32().ok()? })
     }
+}
+
+/// The checksum that is stored with a message id.
+pub(super) fn content_of(record: &RecordView<'_>) -> Option<ContentChecksum> {
+    let mut bytes = record.headers.iter().find(|header| header.key == CONTENT_HEADER)?.value?;
+    bytes.try_get_u32().ok().map(ContentChecksum)
 }
 
 /// A change of what a shard knows about one [`Target`]. `None` removes.
@@ -215,6 +225,22 @@ impl Changes {
             }
         }
         batch.append(*now, Some(key), Some(&value[..]).filter(|value| !value.is_empty()), headers);
+    }
+
+    /// Adds a message id, and the fingerprint and the checksum of its record.
+    pub fn add_message_id(
+        &mut self,
+        target: Target,
+        id: IdDigest,
+        window_end: Timestamp,
+        fingerprint: Option<IdFingerprint>,
+        content: ContentChecksum,
+    ) {
+        let fingerprint = fingerprint.as_ref().map(ToString::to_string);
+        let content = content.0.to_be_bytes();
+        let mut headers = vec![Header { key: CONTENT_HEADER, value: Some(content.as_slice()) }];
+        headers.extend(fingerprint.as_deref().map(stored_fingerprint_header));
+        self.add(target, &Change::MessageId(id, Some(window_end)), &headers);
     }
 
     /// Adds the last record of a producer, and the fingerprint of its batch.

@@ -1,12 +1,13 @@
 use super::stored::{Change, Changes, Fingerprint, LastSequence, Message};
 use super::*;
-use crate::Sequence;
-use crate::batch::{BatchBuilder, BatchHeader, BatchIter, Header, ProducerStamp};
-use crate::compression::Compression;
-use crate::transaction::{EndMarker, Outcome};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use std::collections::BTreeMap;
+use thalweg_types::Sequence;
+use thalweg_types::batch::{BatchBuilder, BatchHeader, BatchIter, Header, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::delay::*;
+use thalweg_types::transaction::{EndMarker, Outcome};
 
 const NOW: Timestamp = Timestamp(1_800_000_000_000);
 const DAY: i64 = 86_400_000;
@@ -298,14 +299,14 @@ fn headers_name_the_time_or_the_error_names_the_cause() {
     assert_eq!(time(&[(ID_HEADER, b"a")]), Err(DelayError::NoDelayOrTime));
 
     let old = [AFTER_HEADER, ID_HEADER].map(|key| Header { key: key.as_bytes(), value: Some(b"1") });
-    let of_request = Delay { due: Some(Due::After(5)), id: None };
+    let of_request = Delay { due: Some(Due::After(5)), ..Delay::default() };
     assert_eq!(of_request.of(old.into_iter()), Ok(of_request));
 }
 
 #[test]
 fn no_delay_is_counted_from_a_wrong_clock() {
     let now = TimeRange::from(NOW).with(at(DAY));
-    let time = |due| Delay { due: Some(due), id: None }.time(now);
+    let time = |due| Delay { due: Some(due), ..Delay::default() }.time(now);
     assert_eq!([time(Due::After(1)), time(Due::At(at(5)))], [Err(DelayError::WrongClock), Ok(at(5))]);
 }
 

@@ -1,17 +1,16 @@
 //! The index of the records that wait for one partition. A record takes 8 bytes, and 8 more if its id was chosen.
 
-use super::request::id_hash;
 use super::{Delivery, Place};
-use crate::{Offset, ProducerId, Timestamp, TopicName};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::OnceLock;
+use thalweg_types::delay::MAX_DUE;
+use thalweg_types::delay::id_hash;
+use thalweg_types::{Offset, ProducerId, Timestamp, TopicName};
 
 /// The bits of an entry for the record's offset in its run. The others are for its time.
-const OFFSET_BITS: u32 = 22;
-/// The latest time that an entry can have, in the year 2109.
-pub(super) const MAX_DUE: Timestamp = Timestamp((1 << (64 - OFFSET_BITS)) - 1);
+const OFFSET_BITS: u32 = MAX_DUE.0.leading_zeros();
 /// The most records of a run. Each insertion moves up to half of them.
 const MAX_RUN: usize = 4_096;
 /// The most records of an [`IdRange`].

@@ -6,23 +6,23 @@ use super::route::{self, ShardClient};
 use super::shard::present_time;
 use futures_util::future::{join_all, try_join_all};
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_cluster_logs::api::check_level;
 use thalweg_cluster_logs::caller::Caller;
+use thalweg_cluster_logs::errors::unknown_topic;
 use thalweg_cluster_logs::retry::LeaderCall;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::delay::{Delay, DelayError, Due, shard_of};
-use thalweg_core::metadata::features::RESCHEDULE_LEVEL;
-use thalweg_core::metadata::shards::DELAYED_TOPIC;
-use thalweg_core::{ErrorCode, Offset, Timestamp, TopicName};
-use thalweg_partition::errors::unknown_topic;
+use thalweg_delay_rules::shard_of;
 use thalweg_proto::internal::v1::{
     CancelInShardRequest, DescribeShardRequest, ListShardRequest, RescheduleInShardRequest,
 };
 use thalweg_proto::v1::reschedule_delayed_records_request::Due as NewDue;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::delay::{Delay, DelayError, Due};
+use thalweg_types::internal_topics::DELAYED_TOPIC;
+use thalweg_types::{ErrorCode, Offset, Timestamp, TopicName};
 use tokio::time::Instant;
 use tonic_prost::prost::Message as _;
 
@@ -34,6 +34,8 @@ const DEFAULT_LIST_LIMIT: u32 = 100;
 const MAX_LIST_LIMIT: u32 = 1_000;
 /// The most ids of one call.
 const MAX_IDS: usize = 1_000;
+/// The most ids that an error names.
+const MAX_NAMED_IDS: usize = 3;
 
 /// The position of a record in a list. Lists are sorted by these fields, in this order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,9 +93,11 @@ pub async fn describe(
         route::call(&delays.local, route::to_shard(shard, until), request, here, there)
     };
     let answers = try_join_all(shards(known_shards(delays).await?, &topic, None).map(ask)).await?;
+    let has_message_ids = answers.iter().any(|shard| shard.has_message_ids)
+        && caller.access.may(Operation::Describe, Resource::topic(&topic));
     let mut topics = inspect::sum(answers.into_iter().flat_map(|answer| answer.topics));
     topics.retain(|one| caller.access.may(Operation::Describe, Resource::topic(&one.topic)));
-    Ok(v1::DescribeDelaysResponse { topics })
+    Ok(v1::DescribeDelaysResponse { topics, has_message_ids })
 }
 
 /// Serves ListDelayedRecords.
@@ -116,7 +120,7 @@ pub async fn list(
     let until = until(caller);
     let wanted = &request;
     let numbers = Vec::from_iter(shards(known_shards(delays).await?, &wanted.topic, wanted.partition));
-    let Some(_reading) = delays.answers.try_charge(numbers.len() * MAX_LIST_BYTES) else {
+    let Some(_reading) = delays.context.answers.try_charge(numbers.len() * MAX_LIST_BYTES) else {
         return Err(ApiError::new(
             ErrorCode::Throttled,
             "the memory limit for answers is reached; retry after a pause",
@@ -169,7 +173,7 @@ pub async fn list(
     let response = v1::ListDelayedRecordsResponse { records, next_page_token };
     // Each shard has read up to a whole page. The response itself counts against the quota when it is sent.
     caller.access.charge_read_quota(read_bytes.saturating_sub(response.encoded_len()));
-    Ok((response, delays.answers.charge(bytes)))
+    Ok((response, delays.context.answers.charge(bytes)))
 }
 
 /// Serves CancelDelayedRecords.
@@ -200,14 +204,19 @@ pub async fn cancel(
         route::call(&delays.local, to, request, here, there)
     };
     let mut sum = v1::CancelDelayedRecordsResponse::default();
+    let mut missing = MissingIds(wanted.ids.clone());
     for answer in join_all(shards(count, &wanted.topic, wanted.partition).map(ask)).await {
-        let counts = answer?.counts.unwrap_or_default();
+        let answer = answer?;
+        let counts = answer.counts.unwrap_or_default();
+        missing.remove(answer.found_ids, counts.cancelled + counts.too_late);
         sum.cancelled += counts.cancelled;
         sum.too_late += counts.too_late;
     }
     if sum == v1::CancelDelayedRecordsResponse::default() && !wanted.undeliverable {
         check_exists(delays, &wanted.topic).await?;
     }
+    sum.missing_ids = missing.0;
+    sum.error = not_pending(&sum.missing_ids, sum.too_late);
     Ok(sum)
 }
 
@@ -222,7 +231,6 @@ pub async fn reschedule(
         return Err(ApiError::invalid("ids", "name the ids of the records to reschedule"));
     }
     check_ids("ids", &request.ids)?;
-    check_level(&delays.engine, RESCHEDULE_LEVEL, "rescheduled records")?;
     let due_ms = new_time(delays, request.due)?.as_millis();
     if !may_exist(delays, &request.topic).await {
         return Err(unknown_topic(&request.topic));
@@ -241,12 +249,55 @@ pub async fn reschedule(
         answer.inspect(|counts| caller.access.charge_write_quota(counts.written_bytes as usize))
     };
     let mut sum = v1::RescheduleDelayedRecordsResponse { due_ms, ..Default::default() };
+    let mut missing = MissingIds(wanted.ids.clone());
     for answer in join_all(shards(count, &wanted.topic, wanted.partition).map(ask)).await {
         let counts = answer?;
         sum.rescheduled += counts.rescheduled;
         sum.too_late += counts.too_late;
+        missing.remove(counts.found_ids, counts.rescheduled + counts.too_late);
     }
+    sum.missing_ids = missing.0;
+    sum.error = not_pending(&sum.missing_ids, sum.too_late);
     Ok(sum)
+}
+
+/// The ids of a request that no shard has found so far.
+struct MissingIds(Vec<String>);
+
+impl MissingIds {
+    /// Removes the ids of the `record_count` records that a shard has found.
+    fn remove(&mut self, found_ids: Vec<String>, record_count: u64) {
+        // During a rolling upgrade, a broker of 0.11 only counts them. Each id may then have been found.
+        if found_ids.is_empty() && record_count > 0 {
+            self.0.clear();
+        }
+        let found_ids = BTreeSet::from_iter(found_ids);
+        self.0.retain(|id| !found_ids.contains(id));
+    }
+}
+
+/// The error of a change that has not reached all of its records. A shard forgets a record that is delivered or
+/// cancelled, so it cannot tell which of the two has happened.
+fn not_pending(missing_ids: &[String], too_late: u64) -> Option<v1::Error> {
+    let mut reasons = Vec::new();
+    if !missing_ids.is_empty() {
+        let mut named = Vec::from_iter(missing_ids.iter().take(MAX_NAMED_IDS).map(|id| format!("{id:?}")));
+        if missing_ids.len() > MAX_NAMED_IDS {
+            named.push(format!("{} more", missing_ids.len() - MAX_NAMED_IDS));
+        }
+        reasons.push(format!(
+            "no record waits with the id {}: it is delivered, an earlier call or attempt has cancelled it, or the \
+             id is wrong",
+            named.join(", ")
+        ));
+    }
+    if too_late > 0 {
+        reasons.push(format!("the delivery of {too_late} of the records has begun, so they are not changed"));
+    }
+    if reasons.is_empty() {
+        return None;
+    }
+    Some(ApiError::new(ErrorCode::RecordNotPending, reasons.join("; ")).to_proto())
 }
 
 /// The time that a rescheduling asks for.
@@ -255,8 +306,8 @@ fn new_time(delays: &Delays, due: Option<NewDue>) -> Result<Timestamp, ApiError>
         NewDue::AfterMs(millis) => Due::After(millis),
         NewDue::AtMs(time) => Due::At(Timestamp(time)),
     });
-    let delay = Delay { due, id: None };
-    delay.time(present_time(&delays.engine)?).map_err(|error| match error {
+    let delay = Delay { due, ..Delay::default() };
+    delay.time(present_time(&delays.context)?).map_err(|error| match error {
         DelayError::WrongClock => ApiError::new(ErrorCode::LeaderNotAvailable, error.to_string()),
         _ => ApiError::invalid("due", error.to_string()),
     })
@@ -291,13 +342,14 @@ fn check_ids(field: &str, ids: &[String]) -> Result<(), ApiError> {
     if ids.len() > MAX_IDS {
         return Err(ApiError::invalid(field, format!("name at most {MAX_IDS} ids")));
     }
-    let checked = ids.iter().try_for_each(|id| Delay { due: None, id: Some(id) }.checked().map(drop));
+    let checked =
+        ids.iter().try_for_each(|id| Delay { id: Some(id), ..Delay::default() }.checked().map(drop));
     checked.map_err(|error| ApiError::invalid(field, error.to_string()))
 }
 
 /// Whether the topic exists, or the controllers cannot confirm that it does not.
 async fn may_exist(delays: &Delays, topic: &str) -> bool {
-    let exists = || delays.engine.known_topic(topic).is_some();
+    let exists = || delays.context.known_topic(topic).is_some();
     exists() || !delays.local.wait_for_current_metadata().await || exists()
 }
 

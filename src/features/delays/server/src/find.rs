@@ -3,9 +3,16 @@
 use super::shard::{LedShard, Reader};
 use std::collections::BTreeSet;
 use std::ops::Range;
-use thalweg_core::Offset;
-use thalweg_core::delay::{Place, Target};
+use thalweg_delay_rules::{Place, Target};
 use thalweg_proto::ApiError;
+use thalweg_types::Offset;
+
+/// A record that a search has found.
+pub struct Match<'a> {
+    pub place: Place,
+    /// Its id. `None` in a search for all records.
+    pub id: Option<&'a str>,
+}
 
 /// A search among the records that wait for one partition.
 pub struct IdSearch<'a> {
@@ -24,7 +31,7 @@ impl<'a> IdSearch<'a> {
     }
 
     /// The matches among the next few thousand records, in the order of their offsets. `None` at the end.
-    pub async fn next_matches(&mut self) -> Result<Option<Vec<Place>>, ApiError> {
+    pub async fn next_matches(&mut self) -> Result<Option<Vec<Match<'a>>>, ApiError> {
         if self.rest.is_empty() {
             return Ok(None);
         }
@@ -38,13 +45,14 @@ impl<'a> IdSearch<'a> {
         places.sort_unstable_by_key(|place| place.offset);
         tokio::task::yield_now().await;
         if self.ids.is_empty() {
-            return Ok(Some(places));
+            return Ok(Some(places.into_iter().map(|place| Match { place, id: None }).collect()));
         }
         let ids = BTreeSet::from_iter(self.ids.iter().map(String::as_str));
         let mut matches = Vec::new();
         for place in places {
-            if self.reader.read(place).await?.is_some_and(|found| ids.contains(found.message.id)) {
-                matches.push(place);
+            let Some(record) = self.reader.read(place).await? else { continue };
+            if let Some(&id) = ids.get(record.message.id) {
+                matches.push(Match { place, id: Some(id) });
             }
         }
         Ok(Some(matches))

@@ -1,22 +1,25 @@
 //! Counts, lists and cancels the records of a shard that this broker leads.
 
 use super::Delays;
-use super::find::IdSearch;
+use super::find::{IdSearch, Match};
+use super::repeats::{digests_of_waiting, free_id};
 use super::shard::{LedShard, StoredRecord};
 use bytes::Bytes;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use thalweg_core::delay::stored::Change;
-use thalweg_core::delay::{Place, Shard, Target, TimeRange, Waiting};
-use thalweg_core::metadata::{MetadataImage, TopicImage};
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{ErrorCode, Offset, PartitionId, Timestamp};
+use thalweg_delay_rules::stored::Change;
+use thalweg_delay_rules::{IdDigest, Place, Shard, Target, Waiting};
+use thalweg_metadata::{MetadataImage, TopicImage};
 use thalweg_proto::internal::v1::{
     CancelInShardRequest, CancelInShardResponse, DescribeShardRequest, DescribeShardResponse,
     ListShardRequest, ListShardResponse,
 };
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::delay::TimeRange;
+use thalweg_types::feature_level::REPLACED_DELAYS_LEVEL;
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::{ErrorCode, Offset, PartitionId, Timestamp};
 use tokio::time::Instant;
 use tonic_prost::prost::Message as _;
 
@@ -102,9 +105,11 @@ pub async fn describe(
 ) -> Result<DescribeShardResponse, ApiError> {
     let shard = delays.shard(request.shard)?;
     let state = shard.state().await?;
-    Ok(DescribeShardResponse {
-        topics: count(&state, &delays.engine.metadata.image(), shard.now()?, &request.topic),
-    })
+    let image = delays.context.metadata.image();
+    let now = shard.now()?;
+    let has_message_ids =
+        image.topic(&request.topic).is_some_and(|topic| state.message_ids().has_any(topic.id, now.earliest));
+    Ok(DescribeShardResponse { topics: count(&state, &image, now, &request.topic), has_message_ids })
 }
 
 /// Serves ListShard.
@@ -119,7 +124,7 @@ pub async fn list(delays: &Arc<Delays>, request: ListShardRequest) -> Result<Lis
     // Another round is needed if records have another id with the same hash.
     loop {
         let candidates =
-            next_candidates(&*shard.state().await?, &delays.engine.metadata.image(), &wanted, from);
+            next_candidates(&*shard.state().await?, &delays.context.metadata.image(), &wanted, from);
         for &Candidate { place, partition, undeliverable } in &candidates {
             if answer.records.len() == limit || bytes >= MAX_LIST_BYTES {
                 return Ok(ListShardResponse { has_more: true, ..answer });
@@ -212,7 +217,7 @@ pub async fn cancel(
     let topic_lock = shard.lock_topic(&wanted.topic, until).await?;
     let state = shard.state().await?;
     let is_chosen = |(target, waiting): &(Target, &Waiting)| {
-        !wanted.undeliverable || topic_of(&delays.engine.metadata.image(), *target, waiting).is_none()
+        !wanted.undeliverable || topic_of(&delays.context.metadata.image(), *target, waiting).is_none()
     };
     let chosen = of_topic(&state, &wanted.topic, wanted.partition).filter(is_chosen);
     // Records that are stored during the cancellation stay.
@@ -220,10 +225,12 @@ pub async fn cancel(
     let end = state.next_offset();
     drop(state);
     let mut counts = v1::CancelDelayedRecordsResponse::default();
+    let mut found_ids = BTreeSet::new();
     for target in targets {
         let mut search = IdSearch::new(&shard, target, &wanted.ids, end);
-        while let Some(places) = search.next_matches().await? {
-            remove(delays, &shard, target, places, wanted.undeliverable, &mut counts).await?;
+        while let Some(matches) = search.next_matches().await? {
+            let counted = remove(delays, &shard, target, matches, wanted.undeliverable, &mut counts).await?;
+            found_ids.extend(counted.into_iter().filter_map(|found| found.id));
         }
     }
     drop(topic_lock);
@@ -231,22 +238,47 @@ pub async fn cancel(
         shard.append_no_change().await?;
     }
     shard.committed(until).await?;
-    Ok(CancelInShardResponse { counts: Some(counts) })
+    let found_ids = found_ids.into_iter().map(str::to_owned).collect();
+    Ok(CancelInShardResponse { counts: Some(counts), found_ids })
 }
 
-/// Appends tombstones for those of the records that still wait, and whose delivery has not begun. If their
-/// topic is deleted, a delivery would never end, so its records are removed too.
-async fn remove(
+/// The message ids of these records, if a cancellation can free them.
+async fn message_ids_of(
     delays: &Delays,
     shard: &LedShard,
     target: Target,
-    mut places: Vec<Place>,
+    matches: &[Match<'_>],
+) -> Result<BTreeMap<Place, Vec<IdDigest>>, ApiError> {
+    let mut ids = BTreeMap::new();
+    let level = delays.context.metadata.image().feature_level();
+    let now = delays.context.clock.now();
+    if level < REPLACED_DELAYS_LEVEL || !shard.state().await?.message_ids().has_any(target.topic_id, now) {
+        return Ok(ids);
+    }
+    let mut reader = shard.reader();
+    for found in matches {
+        if let Some(record) = reader.read(found.place).await? {
+            ids.insert(found.place, digests_of_waiting(&record.headers));
+        }
+    }
+    Ok(ids)
+}
+
+/// Appends tombstones for those of the records that still wait, and whose delivery has not begun. If their
+/// topic is deleted, a delivery would never end, so its records are removed too. Returns the records that it has counted.
+async fn remove<'a>(
+    delays: &Delays,
+    shard: &LedShard,
+    target: Target,
+    mut matches: Vec<Match<'a>>,
     is_topic_deleted: bool,
     counts: &mut v1::CancelDelayedRecordsResponse,
-) -> Result<(), ApiError> {
+) -> Result<Vec<Match<'a>>, ApiError> {
+    let message_ids = message_ids_of(delays, shard, target, &matches).await?;
     let state = shard.state().await?;
-    let Some(waiting) = state.waiting(target) else { return Ok(()) };
-    places.retain(|place| waiting.contains(*place));
+    let Some(waiting) = state.waiting(target) else { return Ok(Vec::new()) };
+    matches.retain(|found| waiting.contains(found.place));
+    let mut places = Vec::from_iter(matches.iter().map(|found| found.place));
     let is_late = |place: &Place| waiting.is_being_delivered(*place) && !planted(Bug::CancelTooLate);
     let late = places.iter().filter(|place| is_late(place)).count();
     let cancelled = (places.len() - late) as u64;
@@ -254,11 +286,13 @@ async fn remove(
     if !places.is_empty() {
         let ends_delivery = places.len() as u64 == waiting.records() && waiting.delivery.is_some();
         let tombstones = places.iter().map(|place| Change::Waiting(*place, None));
-        let changes = tombstones.chain(ends_delivery.then_some(Change::Delivery(None)));
+        let ids = places.iter().filter_map(|place| message_ids.get(place)).flatten();
+        let freed = ids.filter_map(|id| free_id(state.message_ids(), target, *id)).flatten();
+        let changes = tombstones.chain(freed).chain(ends_delivery.then_some(Change::Delivery(None)));
         shard.change(changes.map(|change| (target, change)))?;
     }
     counts.cancelled += cancelled;
     counts.too_late += late as u64;
     delays.cancelled.fetch_add(cancelled, Ordering::Relaxed);
-    Ok(())
+    Ok(matches)
 }

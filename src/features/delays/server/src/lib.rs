@@ -1,4 +1,4 @@
-//! Delayed records (ADR 52). The leader of each partition of `__delayed` serves that shard.
+//! Delayed records (design/writes.md). The leader of each partition of `__delayed` serves that shard.
 //!
 //! ```text
 //!   write ─► any broker: the topic's checks ─► shard: store ─due─► shard: deliver ─► the partition's leader
@@ -8,14 +8,15 @@
 
 mod calls;
 mod deliver;
-mod figures;
 mod find;
 mod inspect;
 mod repeats;
+mod replace;
 mod reschedule;
 mod route;
 mod schedule;
 mod shard;
+mod statistics;
 mod store;
 mod trace;
 
@@ -29,22 +30,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::hooks::{DelayStore, TransactionHook};
 use thalweg_cluster_logs::logs::PartitionRef;
-use thalweg_cluster_logs::{CallFuture, LocalBroker};
-use thalweg_core::TopicName;
-use thalweg_core::metadata::shards::DELAYED_TOPIC;
-use thalweg_partition::Engine;
+use thalweg_cluster_logs::{BrokerContext, CallFuture, LocalBroker};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::Supervisor;
-use thalweg_runtime::byte_budget::{ByteBudget, Charge};
+use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::TopicName;
+use thalweg_types::internal_topics::DELAYED_TOPIC;
 use tokio::time::Instant;
 
 /// The delayed records on one broker.
 pub struct Delays {
     local: Arc<LocalBroker>,
-    engine: Arc<Engine>,
-    /// Limits the bytes of responses.
-    answers: Arc<ByteBudget>,
+    context: BrokerContext,
     /// The size limit of a decompressed batch.
     max_inflated_bytes: usize,
     transactions: Arc<dyn TransactionHook>,
@@ -64,8 +62,7 @@ impl Delays {
         supervisor: &Supervisor,
     ) -> Delays {
         Delays {
-            engine: Arc::clone(&local.engine),
-            answers: Arc::clone(&local.answers),
+            context: local.context.clone(),
             max_inflated_bytes: local.config.limits.max_inflated_bytes,
             local,
             transactions,
@@ -185,14 +182,14 @@ impl Delays {
 
     /// The counts of the shards that this broker leads, at most about a second old.
     pub fn recent_counts(&self) -> Vec<v1::TopicDelays> {
-        inspect::sum(self.shards.lock().values().flat_map(|shard| shard.figures.load().counts.clone()))
+        inspect::sum(self.shards.lock().values().flat_map(|shard| shard.statistics.load().counts.clone()))
     }
 
     /// For each topic with records in these shards, the used share of the limit that is closest to refusing
     /// its delayed writes. At most about a second old.
     pub fn recent_limit_ratios(&self) -> BTreeMap<TopicName, f64> {
-        figures::highest(
-            self.shards.lock().values().flat_map(|shard| shard.figures.load().limit_ratios.clone()),
+        statistics::highest(
+            self.shards.lock().values().flat_map(|shard| shard.statistics.load().limit_ratios.clone()),
         )
     }
 
@@ -200,12 +197,12 @@ impl Delays {
     ///
     /// Errors: `NOT_LEADER`, `LEADER_NOT_AVAILABLE`, `STORAGE_ERROR`.
     fn shard(self: &Arc<Self>, number: i32) -> Result<Arc<LedShard>, ApiError> {
-        let partition = self.engine.led_here(DELAYED_TOPIC, number).map_err(route::of_shard)?;
+        let partition = self.local.partitions.led(DELAYED_TOPIC, number).map_err(route::of_shard)?;
         let mut shards = self.shards.lock();
         if let Some(shard) = shards.get(&number).filter(|shard| shard.serves(&partition)) {
             return Ok(Arc::clone(shard));
         }
-        let shard = Arc::new(LedShard::new(Arc::clone(&self.engine), partition)?);
+        let shard = Arc::new(LedShard::new(Arc::clone(&self.local), partition)?);
         shards.insert(number, Arc::clone(&shard));
         let delays = Arc::clone(self);
         let led = Arc::clone(&shard);

@@ -2,21 +2,23 @@
 //! each leader of the shard has either all originals or all copies.
 
 use super::Delays;
-use super::find::IdSearch;
+use super::find::{IdSearch, Match};
 use super::inspect::{confirm_topics, of_topic, topic_of};
 use super::shard::{LedShard, StoredRecord};
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use thalweg_cluster_logs::errors::unknown_topic;
 use thalweg_cluster_logs::local::acks::timed_out;
-use thalweg_core::batch::{Header, ProducerStamp, record_size_bound};
-use thalweg_core::compression::Compression;
-use thalweg_core::delay::stored::{Change, Changes, Message};
-use thalweg_core::delay::{MAX_RECORD_BYTES, Place, Target};
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{ErrorCode, Timestamp};
+use thalweg_delay_rules::stored::{Change, Changes, Message};
+use thalweg_delay_rules::{Place, Target};
 use thalweg_partition::append::AppendOptions;
-use thalweg_partition::errors::unknown_topic;
 use thalweg_proto::internal::v1::{RescheduleInShardRequest, RescheduleInShardResponse};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::batch::{Header, ProducerStamp, record_size_bound};
+use thalweg_types::compression::Compression;
+use thalweg_types::delay::MAX_RECORD_BYTES;
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::{ErrorCode, Timestamp};
 use tokio::time::Instant;
 
 /// The most records that one call moves in a shard.
@@ -80,7 +82,7 @@ pub async fn reschedule(
 ) -> Result<RescheduleInShardResponse, ApiError> {
     let shard = delays.shard(request.shard)?;
     let wanted = request.wanted.unwrap_or_default();
-    let room = delays.engine.replicas.room_on_disks();
+    let room = delays.local.partitions.room_on_disks();
     tokio::time::timeout_at(until, room).await.map_err(|_| timed_out())?;
     let targets = deliverable_targets(delays, &shard, &wanted).await?;
 
@@ -103,7 +105,7 @@ async fn deliverable_targets(
     shard: &LedShard,
     wanted: &v1::RescheduleDelayedRecordsRequest,
 ) -> Result<Vec<Target>, ApiError> {
-    let metadata = &delays.engine.metadata;
+    let metadata = &delays.context.metadata;
     let state = shard.state().await?;
     let has_undeliverable = of_topic(&state, &wanted.topic, wanted.partition)
         .any(|(target, waiting)| topic_of(&metadata.image(), target, waiting).is_none());
@@ -131,8 +133,8 @@ async fn read_originals(
     let mut bytes = 0;
     for target in targets {
         let mut search = IdSearch::new(shard, target, ids, end);
-        while let Some(places) = search.next_matches().await? {
-            for place in places {
+        while let Some(matches) = search.next_matches().await? {
+            for Match { place, .. } in matches {
                 let Some(record) = reader.read(place).await? else { continue };
                 let original = Original::new(target, place, &record);
                 bytes += original.bytes();
@@ -165,6 +167,7 @@ async fn replace(
     let state = shard.state().await?;
     let mut response = RescheduleInShardResponse::default();
     let mut movable = Vec::new();
+    let mut found_ids = BTreeSet::new();
     for original in originals {
         let place = original.place;
         let waiting = state.waiting(original.target).filter(|waiting| waiting.contains(place));
@@ -177,6 +180,7 @@ async fn replace(
             );
             return Err(ApiError::new(ErrorCode::ConcurrentTransactions, message));
         }
+        found_ids.insert(original.id.clone());
         if waiting.is_being_delivered(place) && !planted(Bug::RescheduleTooLate) {
             response.too_late += 1;
         } else {
@@ -188,6 +192,7 @@ async fn replace(
     if !movable.is_empty() {
         append_copies(shard, topic, &movable, due)?;
     }
+    response.found_ids = found_ids.into_iter().collect();
     Ok(response)
 }
 

@@ -2,16 +2,15 @@
 
 use super::Delays;
 use futures_util::{FutureExt, TryFutureExt};
-use thalweg_cluster_logs::api::check_delays_level;
 use thalweg_cluster_logs::local::{InternalTopic, time_left};
 use thalweg_cluster_logs::peers::MeteredChannel;
-use thalweg_cluster_logs::peers::failure::{Failure, interrupted};
+use thalweg_cluster_logs::peers::failure::{PeerError, interrupted};
 use thalweg_cluster_logs::retry::{Leader, LeaderCall};
 use thalweg_cluster_logs::{CallFuture, LocalBroker};
-use thalweg_core::ErrorCode;
-use thalweg_core::metadata::shards::DELAYED_TOPIC;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::delay_shard_service_client::DelayShardServiceClient;
+use thalweg_types::ErrorCode;
+use thalweg_types::internal_topics::DELAYED_TOPIC;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
@@ -28,7 +27,7 @@ pub fn to_partition(topic: &str, partition: i32, until: Instant) -> LeaderCall<'
         topic_id: &[],
         partition,
         is_idempotent: true,
-        if_invalid: |error| Failure::of_error(of_shard(error)),
+        if_invalid: |error| PeerError::of_error(of_shard(error)),
         until,
     }
 }
@@ -40,19 +39,18 @@ pub fn to_shard(number: i32, until: Instant) -> LeaderCall<'static> {
 
 /// The number of shards. `None` before the first delayed record.
 pub fn shard_count(delays: &Delays) -> Option<u32> {
-    let image = delays.engine.metadata.image();
+    let image = delays.context.metadata.image();
     let topic = image.topic(DELAYED_TOPIC).filter(|topic| topic.internal)?;
     u32::try_from(topic.partitions.len()).ok().filter(|count| *count > 0)
 }
 
 /// Creates `__delayed` if it does not exist, and returns the number of shards.
 ///
-/// Errors: `INCOMPATIBLE_FEATURE_LEVEL`, and those of the controllers.
+/// Errors: those of the controllers.
 pub async fn create_topic(delays: &Delays, until: Instant) -> Result<u32, ApiError> {
     if let Some(count) = shard_count(delays) {
         return Ok(count);
     }
-    check_delays_level(&delays.engine)?;
     let local = &delays.local;
     let version = local.controller.create_internal_topic(InternalTopic::Delayed, time_left(until)).await?;
     let _ = local.wait_applied(version.get(), until).await;
@@ -93,15 +91,15 @@ where
         there(ShardClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES), request)
     };
     local.at_leader(to, move |leader| match leader {
-        Leader::Local => here(request.clone()).map_err(Failure::of_error).boxed(),
+        Leader::Local => here(request.clone()).map_err(PeerError::of_error).boxed(),
         Leader::Remote(id) => local.peers.call(id, to.until, request.clone(), send).map_err(of_peer).boxed(),
     })
 }
 
 /// Reports an unknown outcome as `WRITE_INTERRUPTED`, also after the deadline.
-fn of_peer(failure: Failure) -> Failure {
+fn of_peer(failure: PeerError) -> PeerError {
     match failure {
-        Failure::Unknown(error) => Failure::Unknown(interrupted(error)),
+        PeerError::Unknown(error) => PeerError::Unknown(interrupted(error)),
         other => other,
     }
 }

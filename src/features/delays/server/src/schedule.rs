@@ -2,18 +2,18 @@
 //! leads.
 
 use super::deliver::Deliverer;
-use super::figures::Figures;
 use super::shard::LedShard;
+use super::statistics::ShardStatistics;
 use super::{Delays, inspect, route};
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::BrokerId;
-use thalweg_core::delay::stored::Change;
-use thalweg_core::delay::{Place, Shard, Target};
-use thalweg_partition::Engine;
+use thalweg_cluster_logs::BrokerContext;
+use thalweg_delay_rules::stored::Change;
+use thalweg_delay_rules::{Place, Shard, Target};
 use thalweg_proto::ApiError;
+use thalweg_types::BrokerId;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 
@@ -33,7 +33,7 @@ const MAX_FORGOTTEN: usize = 10_000;
 
 /// Starts each shard when this broker becomes its leader, until the shutdown.
 pub async fn watch(delays: Arc<Delays>) -> Result<(), Infallible> {
-    let mut versions = delays.engine.replicas.watch();
+    let mut versions = delays.local.partitions.watch();
     loop {
         versions.mark_unchanged();
         let count = route::shard_count(&delays);
@@ -45,7 +45,7 @@ pub async fn watch(delays: Arc<Delays>) -> Result<(), Infallible> {
             Ok(()) = versions.changed() => {}
             // A log can begin to lead without new metadata, for example after a repair.
             () = tokio::time::sleep(MAX_PAUSE), if count.is_some() => {}
-            () = delays.engine.shutdown.triggered() => return Ok(()),
+            () = delays.context.shutdown.triggered() => return Ok(()),
         }
     }
 }
@@ -56,7 +56,7 @@ pub async fn run(delays: &Arc<Delays>, shard: &Arc<LedShard>) {
     let deliverer = Arc::new(Deliverer::new(Arc::clone(delays), Arc::clone(shard)));
     let now = Instant::now();
     let mut schedule = Schedule {
-        engine: Arc::clone(&delays.engine),
+        context: delays.context.clone(),
         shard: Arc::clone(shard),
         deliverer: Arc::clone(&deliverer),
         running: JoinSet::new(),
@@ -96,7 +96,7 @@ pub async fn run(delays: &Arc<Delays>, shard: &Arc<LedShard>) {
     tokio::select! {
         () = serve => {}
         () = prepare => {}
-        () = delays.engine.shutdown.triggered() => {}
+        () = delays.context.shutdown.triggered() => {}
     }
 }
 
@@ -109,7 +109,7 @@ struct Attempt {
 
 /// Decides when a partition gets its next delivery.
 struct Schedule {
-    engine: Arc<Engine>,
+    context: BrokerContext,
     shard: Arc<LedShard>,
     deliverer: Arc<Deliverer>,
     running: JoinSet<Attempt>,
@@ -132,11 +132,11 @@ impl Schedule {
     fn start_due(&mut self, state: &Shard) -> Result<Duration, ApiError> {
         let instant = Instant::now();
         let now = self.shard.now()?;
-        let image = self.engine.metadata.snapshot();
+        let image = self.context.metadata.snapshot();
         let is_idle = state.partitions().next().is_none();
         if is_idle || self.counted_at.is_none_or(|at| instant >= at + MAX_PAUSE) {
             self.counted_at = if is_idle { None } else { Some(instant) };
-            self.shard.figures.store(Arc::new(Figures::new(state, &image, now)));
+            self.shard.statistics.store(Arc::new(ShardStatistics::new(state, &image, now)));
         }
         self.paused.retain(|_, until| *until > instant);
         let max_pause = if is_idle { HOUSEKEEPING_INTERVAL } else { MAX_PAUSE };

@@ -1,23 +1,25 @@
 //! [`LedShard`]: the log and the state of a shard during one leader epoch.
 
-use super::figures::Figures;
+use super::statistics::ShardStatistics;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_cluster_logs::local::acks::{acknowledged, timed_out};
-use thalweg_core::batch::{
+use thalweg_cluster_logs::local::acks::timed_out;
+use thalweg_cluster_logs::{BrokerContext, LocalBroker};
+use thalweg_delay_rules::stored::{self, Change, Changes, Message};
+use thalweg_delay_rules::{Place, Shard, Target};
+use thalweg_partition::append::{AppendOptions, Write, append_valid};
+use thalweg_partition::errors;
+use thalweg_partition::read::{self, Batches, Read, ReadBound, ReadLimits};
+use thalweg_partition::replicas::{Partition, Role};
+use thalweg_proto::ApiError;
+use thalweg_types::batch::{
     BatchHeader, BatchIter, HEADER_LEN, HeadersView, Limits, ProducerStamp, Records, RecordsPosition,
     ValidBatch,
 };
-use thalweg_core::delay::stored::{self, Change, Changes, Message};
-use thalweg_core::delay::{Place, Shard, Target, TimeRange};
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, ProducerId, Timestamp, TopicId};
-use thalweg_partition::append::{AppendOptions, Write, append_valid};
-use thalweg_partition::read::{self, Batches, Read, ReadBound, ReadLimits};
-use thalweg_partition::replicas::{Partition, Role};
-use thalweg_partition::{Engine, errors};
-use thalweg_proto::ApiError;
+use thalweg_types::delay::TimeRange;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, ProducerId, Timestamp, TopicId};
 use tokio::sync::{Mutex, MutexGuard, OwnedMutexGuard};
 use tokio::time::Instant;
 
@@ -28,7 +30,7 @@ const NO_TARGET: Target = Target { topic_id: TopicId([0; 16]), partition: Partit
 
 /// A shard that this broker leads.
 pub struct LedShard {
-    engine: Arc<Engine>,
+    local: Arc<LocalBroker>,
     /// The partition of `__delayed`.
     pub partition: Arc<Partition>,
     epoch: LeaderEpoch,
@@ -37,8 +39,8 @@ pub struct LedShard {
     state: Mutex<Shard>,
     /// The locks of [`lock_topic`](Self::lock_topic) that are in use.
     topic_locks: parking_lot::Mutex<BTreeMap<String, Arc<Mutex<()>>>>,
-    /// The figures for the metrics.
-    pub figures: ArcSwap<Figures>,
+    /// The statistics for the metrics.
+    pub statistics: ArcSwap<ShardStatistics>,
 }
 
 /// A waiting record as it is stored.
@@ -50,15 +52,15 @@ pub struct StoredRecord<'a> {
 }
 
 impl LedShard {
-    pub fn new(engine: Arc<Engine>, partition: Arc<Partition>) -> Result<LedShard, ApiError> {
+    pub fn new(local: Arc<LocalBroker>, partition: Arc<Partition>) -> Result<LedShard, ApiError> {
         let epoch = partition.leading().ok_or_else(leadership_ended)?.leader_epoch;
         Ok(LedShard {
-            engine,
+            local,
             partition,
             epoch,
             state: Mutex::default(),
             topic_locks: parking_lot::Mutex::default(),
-            figures: ArcSwap::default(),
+            statistics: ArcSwap::default(),
         })
     }
 
@@ -78,7 +80,7 @@ impl LedShard {
 
     /// The present time.
     pub fn now(&self) -> Result<TimeRange, ApiError> {
-        present_time(&self.engine)
+        present_time(&self.local.context)
     }
 
     /// Locks the state, and applies the batches that it lacks. They need not be committed: a decision based
@@ -109,8 +111,12 @@ impl LedShard {
     }
 
     async fn read(&self, from: Offset, max_bytes: usize) -> Result<Batches, ApiError> {
-        let wanted =
-            Read { from, bound: ReadBound::LogEnd, limits: ReadLimits { max_bytes, whole_first: true } };
+        let wanted = Read {
+            from,
+            bound: ReadBound::LogEnd,
+            with_redriven_jobs: true,
+            limits: ReadLimits { max_bytes, whole_first: true },
+        };
         let read = read::read(&self.partition, wanted, || async {}).await;
         self.role()?;
         read.map_err(|error| self.unreadable(error))
@@ -129,17 +135,17 @@ impl LedShard {
         let limits = Limits { max_batch_bytes: usize::MAX, ..Limits::default() };
         let batch = ValidBatch::check(batch, &limits)
             .map_err(|error| errors::internal("a shard has built a wrong batch", error))?;
-        append_valid(&self.partition, &role, &batch, options, self.engine.clock.moment()).map_err(|error| {
-            match error.code {
+        append_valid(&self.partition, &role, &batch, options, self.local.context.clock.moment()).map_err(
+            |error| match error.code {
                 ErrorCode::FencedLeaderEpoch => leadership_ended(),
                 _ => error,
-            }
-        })
+            },
+        )
     }
 
     /// Appends changes that belong to no transaction. Hold the [`state`](Self::state) meanwhile.
     pub fn change<'a>(&self, all: impl IntoIterator<Item = (Target, Change<'a>)>) -> Result<Write, ApiError> {
-        let mut changes = Changes::new(self.engine.clock.now(), 0);
+        let mut changes = Changes::new(self.local.context.clock.now(), 0);
         for (target, change) in all {
             changes.add(target, &change, &[]);
         }
@@ -167,7 +173,7 @@ impl LedShard {
     /// Waits until all present records of the shard are committed.
     pub async fn committed(&self, until: Instant) -> Result<Write, ApiError> {
         let write = Write::newest(&self.partition, &*self.role()?);
-        acknowledged(&self.engine, &write, until).await.map(|()| write)
+        self.local.partitions.acknowledged(&write, until).await.map(|()| write)
     }
 
     /// A reader for waiting records.
@@ -177,9 +183,9 @@ impl LedShard {
 }
 
 /// The present time, by the clocks of this broker and of the controllers.
-pub fn present_time(engine: &Engine) -> Result<TimeRange, ApiError> {
+pub fn present_time(context: &BrokerContext) -> Result<TimeRange, ApiError> {
     let message = "the broker has not compared its clock with the controllers' yet; retry";
-    engine.clock.range().ok_or_else(|| ApiError::new(ErrorCode::LeaderNotAvailable, message))
+    context.clock.range().ok_or_else(|| ApiError::new(ErrorCode::LeaderNotAvailable, message))
 }
 
 fn leadership_ended() -> ApiError {

@@ -1,23 +1,24 @@
-//! [`Figures`]: what the metrics report about a shard.
+//! [`ShardStatistics`]: what the metrics report about a shard.
 
 use super::inspect;
 use std::collections::BTreeMap;
-use thalweg_core::TopicName;
-use thalweg_core::delay::{MAX_SHARD_MEMORY, Shard, TimeRange};
-use thalweg_core::metadata::MetadataImage;
+use thalweg_delay_rules::{MAX_SHARD_MEMORY, Shard};
+use thalweg_metadata::MetadataImage;
 use thalweg_proto::v1;
+use thalweg_types::TopicName;
+use thalweg_types::delay::TimeRange;
 
 /// A summary of a shard's state, which a scrape reads without waiting for the shard.
 #[derive(Default)]
-pub struct Figures {
+pub struct ShardStatistics {
     /// The waiting records of each topic.
     pub counts: Vec<v1::TopicDelays>,
     /// For each topic, the used share of the limit that is closest to refusing its writes.
     pub limit_ratios: BTreeMap<TopicName, f64>,
 }
 
-impl Figures {
-    pub fn new(state: &Shard, image: &MetadataImage, now: TimeRange) -> Figures {
+impl ShardStatistics {
+    pub fn new(state: &Shard, image: &MetadataImage, now: TimeRange) -> ShardStatistics {
         let of_index = ratio(state.memory() as u64, MAX_SHARD_MEMORY as u64);
         let ratios = state.partitions().filter_map(|(target, waiting)| {
             let config = &inspect::topic_of(image, target, waiting)?.config;
@@ -25,7 +26,7 @@ impl Figures {
             let of_bytes = ratio(waiting.bytes(), config.delay_max_bytes);
             Some((waiting.topic.clone(), of_index.max(of_records).max(of_bytes)))
         });
-        Figures { counts: inspect::count(state, image, now, ""), limit_ratios: highest(ratios) }
+        ShardStatistics { counts: inspect::count(state, image, now, ""), limit_ratios: highest(ratios) }
     }
 }
 

@@ -1,10 +1,10 @@
 //! Stores the delayed records of a producer's batch in their shard.
 
 use super::Delays;
-use super::repeats::IncomingIds;
+use super::repeats::{CheckedIds, IncomingIds};
+use super::replace::{self, NamedRecords, Replaced};
 use super::route::{self, ShardClient};
 use super::shard::LedShard;
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use thalweg_cluster_logs::api::{delay_of, stable_hash};
@@ -13,24 +13,23 @@ use thalweg_cluster_logs::hooks::JoinMode;
 use thalweg_cluster_logs::local::acks::timed_out;
 use thalweg_cluster_logs::retry::LeaderCall;
 use thalweg_cluster_logs::transaction::Transaction;
-use thalweg_core::batch::{
-    BatchHeader, BatchRef, ProducerStamp, RecordView, Records, check_crc, record_size_bound,
-};
-use thalweg_core::config::TopicConfig;
-use thalweg_core::delay::stored::{Change, Changes, Fingerprint, LastSequence, Message};
-use thalweg_core::delay::{
-    Delay, DelayError, MAX_RECORD_BYTES, MAX_SHARD_MEMORY, Place, Shard, Target, TimeRange, id_prefix,
-    shard_of,
-};
-use thalweg_core::metadata::features::MESSAGE_IDS_LEVEL;
-use thalweg_core::metadata::shards::DELAYED_TOPIC;
-use thalweg_core::{ErrorCode, Offset, PartitionId, ProducerId, Timestamp};
+use thalweg_delay_rules::stored::{Change, Changes, Fingerprint, LastSequence, Message};
+use thalweg_delay_rules::{MAX_SHARD_MEMORY, Place, Shard, Target, shard_of};
 use thalweg_partition::append::{Acks, AppendOptions, SequenceRules, SharedEpochRules};
 use thalweg_partition::errors;
 use thalweg_partition::topic_settings::TopicSettings;
 use thalweg_partition::transaction::must_confirm;
 use thalweg_proto::internal::v1::{StoreDelayedRequest, StoreDelayedResponse};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::batch::{
+    BatchHeader, BatchRef, ProducerStamp, RecordView, Records, check_crc, record_size_bound,
+};
+use thalweg_types::config::TopicConfig;
+use thalweg_types::delay::{Delay, DelayError, MAX_RECORD_BYTES, TimeRange, id_prefix};
+use thalweg_types::feature_level::REPLACED_DELAYS_LEVEL;
+use thalweg_types::internal_topics::DELAYED_TOPIC;
+use thalweg_types::message_id::WRITE_ENDED;
+use thalweg_types::{ErrorCode, Offset, PartitionId, ProducerId, Timestamp};
 use tokio::time::Instant;
 
 /// The size at which a batch of the shard ends. A delivery may have to read a whole batch for one record.
@@ -46,6 +45,11 @@ pub async fn store(
     mut request: StoreDelayedRequest,
     until: Instant,
 ) -> Result<v1::ProduceResult, ApiError> {
+    // The shard's leader may run an older version, which would store the record and replace nothing.
+    let level = delays.context.metadata.image().feature_level();
+    if level < REPLACED_DELAYS_LEVEL && asks_to_replace(delays, &request)? {
+        replace::check_level(level)?;
+    }
     request.shard = shard_of(&request.topic, request.partition, route::create_topic(delays, until).await?);
     let is_idempotent = BatchHeader::parse(&request.batch).is_ok_and(|header| header.producer_id.is_some());
     let to = LeaderCall { is_idempotent, ..route::to_shard(request.shard, until) };
@@ -53,6 +57,15 @@ pub async fn store(
     let there = |mut client: ShardClient, request| async move { client.store_delayed(request).await };
     let answer = route::call(&delays.local, to, request, here, there).await?;
     Ok(answer.result.unwrap_or_default())
+}
+
+/// Whether the request's delay, or a header of one of its records, asks to replace records.
+fn asks_to_replace(delays: &Delays, request: &StoreDelayedRequest) -> Result<bool, ApiError> {
+    let of_batch = |error| errors::of_batch(&error, "record_batch");
+    let batch = BatchRef { header: check_crc(&request.batch).map_err(of_batch)?, bytes: &request.batch };
+    let default = request.delay.as_ref().map(delay_of).transpose()?;
+    let search = |records: Records<'_>| Ok(replace::is_requested(records, default));
+    batch.walk_with_permit(&mut Vec::new(), delays.max_inflated_bytes, search).map_err(of_batch)
 }
 
 /// Serves StoreDelayed.
@@ -88,7 +101,7 @@ async fn append(
     let of_batch = |error| errors::of_batch(&error, "record_batch");
     let batch = BatchRef { header: check_crc(&request.batch).map_err(of_batch)?, bytes: &request.batch };
     let header = &batch.header;
-    let (topic_id, config) = match delays.engine.metadata.image().topic(&request.topic) {
+    let (topic_id, config) = match delays.context.metadata.image().topic(&request.topic) {
         Some(topic) if topic.is_restoring() => return Err(errors::being_restored(&request.topic)),
         Some(topic) if topic.id.0 == *request.topic_id => {
             TopicSettings::of(topic).check_not_read_only()?;
@@ -98,7 +111,7 @@ async fn append(
         None => return Err(errors::unknown_topic(&request.topic)),
     };
     let target = Target { topic_id, partition: PartitionId(request.partition) };
-    delays.engine.replicas.room_on_disks().await;
+    delays.local.partitions.room_on_disks().await;
 
     // The request may be so late that the producer has begun its next transaction, in the same epoch.
     let has_marker_after =
@@ -138,14 +151,14 @@ async fn append(
 
     let default = request.delay.as_ref().map(delay_of).transpose()?;
     let max_inflated = delays.max_inflated_bytes;
-    // An older broker passes the header on at any level, and could not read a stored id.
-    let knows_ids = delays.engine.metadata.image().feature_level() >= MESSAGE_IDS_LEVEL;
-    let ids = if knows_ids && config.dedup_window_ms > 0 {
-        let collect = |records: Records<'_>| Ok(IncomingIds::of(records, default.is_some()));
-        batch.walk_with_permit(&mut Vec::new(), max_inflated, collect).map_err(of_batch)?
-    } else {
-        IncomingIds::default()
+    let collect = |records: Records<'_>| {
+        let ids = (config.dedup_window_ms > 0).then(|| IncomingIds::of(records.clone(), default));
+        Ok((ids.unwrap_or_default(), NamedRecords::of(records, default)))
     };
+    let (ids, named) = batch.walk_with_permit(&mut Vec::new(), max_inflated, collect).map_err(of_batch)?;
+    named.check(header, delays.context.metadata.image().feature_level())?;
+    let _topic_lock =
+        if named.replaces_any() { Some(shard.lock_topic(&request.topic, until).await?) } else { None };
 
     // No transaction begins in the shard while its state is locked.
     let state = shard.state().await?;
@@ -153,7 +166,8 @@ async fn append(
         return Err(transaction_ended());
     }
     let now = shard.now()?;
-    let known_ids = ids.repeats(state.message_ids(), target, header.producer_id, now)?;
+    let checked = ids.check(state.message_ids(), target, header.producer_id, now)?;
+    let replaced = named.find_replaced(shard, state.waiting(target), &checked.repeats).await?;
     let sequenced = BatchHeader { producer_id: sequence_owner(request, header.producer_id), ..*header };
     let prefix = id_prefix(write_number(&sequenced, target));
     let write = |records: Records<'_>| {
@@ -175,7 +189,8 @@ async fn append(
             repeated,
             ids: &ids,
             window_end: now.latest.saturating_add_millis(config.dedup_window_ms),
-            known_ids: &known_ids,
+            checked: &checked,
+            replaced: &replaced,
             prefix,
             now,
             rules,
@@ -188,7 +203,7 @@ async fn append(
         .map_err(of_batch)??;
     // The records of an earlier attempt have found themselves.
     let repeats =
-        known_ids.iter().map(|index| index.unsigned_abs()).filter(|index| *index as usize >= repeated);
+        checked.repeats.iter().map(|index| index.unsigned_abs()).filter(|index| *index as usize >= repeated);
     Ok(v1::ProduceResult {
         partition: request.partition,
         base_offset: Offset::NONE.get(),
@@ -247,8 +262,8 @@ struct IncomingBatch<'a> {
     ids: &'a IncomingIds,
     /// The end of the deduplication window of the new message ids.
     window_end: Timestamp,
-    /// The indexes of the records that repeat a message id.
-    known_ids: &'a BTreeSet<i32>,
+    checked: &'a CheckedIds,
+    replaced: &'a Replaced,
     prefix: &'a str,
     now: TimeRange,
     rules: SequenceRules,
@@ -277,13 +292,17 @@ impl<'a> IncomingBatch<'a> {
                 Ok(record) => record,
                 Err(error) => return Some(Err(errors::of_batch(&error, "record_batch"))),
             };
+            if self.checked.repeats_of_ended.contains(&index) {
+                return Some(Err(ApiError::of_record(index.unsigned_abs() as usize, WRITE_ENDED)));
+            }
             // The repeats of an idempotent producer are left out later, because they use sequences.
-            if self.known_ids.contains(&index) && !self.header.producer_id.is_some() {
+            if self.checked.repeats.contains(&index) && !self.header.producer_id.is_some() {
                 return None;
             }
             let default =
                 self.default.or_else(|| Delay::is_named(record.headers.iter()).then(Delay::default))?;
             let delayed = default.of(record.headers.iter()).and_then(|delay| {
+                delay.check_key(record.key)?;
                 Ok(DelayedRecord { index, record, due: delay.time(self.now)?, id: delay.id })
             });
             Some(delayed.map_err(|error| match error {
@@ -300,10 +319,12 @@ impl<'a> IncomingBatch<'a> {
         let largest = MAX_RECORD_BYTES.min(config.segment_bytes as usize - SEGMENT_MARGIN);
         let mut count = 0_u64;
         let mut bytes = 0_u64;
+        let mut replaced_count = 0_u64;
+        let mut replaced_bytes = 0_u64;
         let mut headers = Vec::new();
         for delayed in self.delayed_records(records) {
             let DelayedRecord { index, record, .. } = delayed?;
-            if self.known_ids.contains(&index) {
+            if self.checked.repeats.contains(&index) {
                 continue;
             }
             headers.clear();
@@ -315,8 +336,15 @@ impl<'a> IncomingBatch<'a> {
                 );
                 return Err(ApiError::new(ErrorCode::MessageTooLarge, message));
             }
+            if self.replaced.in_batch.contains(&index) {
+                continue;
+            }
             count += 1;
             bytes += (size + RECORD_OVERHEAD) as u64;
+            for old in self.replaced.waiting.get(&index).into_iter().flatten() {
+                replaced_count += 1;
+                replaced_bytes += (old.size + RECORD_OVERHEAD) as u64;
+            }
         }
         if count == 0 {
             return Ok(());
@@ -324,9 +352,11 @@ impl<'a> IncomingBatch<'a> {
         let waiting = state.waiting(self.target);
         let waiting_count = waiting.map_or(0, |waiting| waiting.records());
         let waiting_bytes = waiting.map_or(0, |waiting| waiting.bytes());
-        let limit = if waiting_count + count > config.delay_max_records {
+        let added_count = count.saturating_sub(replaced_count);
+        let added_bytes = bytes.saturating_sub(replaced_bytes);
+        let limit = if added_count > config.delay_max_records.saturating_sub(waiting_count) {
             format!("delay.max.records is {}", config.delay_max_records)
-        } else if waiting_bytes + bytes > config.delay_max_bytes {
+        } else if added_bytes > config.delay_max_bytes.saturating_sub(waiting_bytes) {
             format!("delay.max.bytes is {}", config.delay_max_bytes)
         } else if state.memory() > MAX_SHARD_MEMORY {
             let shard = self.shard.partition.topic_partition();
@@ -386,7 +416,14 @@ impl<'a> IncomingBatch<'a> {
             && let Some(DelayedRecord { index, record, due, id }) = records.next().transpose()?
         {
             last = index;
-            if self.known_ids.contains(&index) {
+            if self.checked.repeats.contains(&index) {
+                continue;
+            }
+            self.ids.remember(index, target, self.window_end, &mut changes);
+            if let Some(&ended) = self.checked.ended.get(&index) {
+                changes.add(target, &Change::MessageId(ended, Some(self.window_end)), &[]);
+            }
+            if self.replaced.in_batch.contains(&index) {
                 continue;
             }
             let id = id.unwrap_or_else(|| {
@@ -396,13 +433,13 @@ impl<'a> IncomingBatch<'a> {
             });
             headers.clear();
             headers.extend(record.headers.iter().filter(|header| !Delay::is_own(header)));
-            if let Some(digest) = self.ids.get(index) {
-                changes.add(target, &Change::MessageId(digest, Some(self.window_end)), &[]);
-            }
             let RecordView { timestamp, key, value, .. } = record;
             let message = Message { topic: self.topic, id, codec, timestamp, key, value };
             let place = Place { due, offset: end.advance(changes.count().into()) };
             changes.add(target, &Change::Waiting(place, Some(message)), &headers);
+            for old in self.replaced.waiting.get(&index).into_iter().flatten() {
+                changes.add(target, &Change::Waiting(old.place, None), &[]);
+            }
         }
         let BatchHeader { producer_id, producer_epoch, base_sequence, attributes, .. } = *header;
         if producer_id.is_some() {

@@ -1,16 +1,15 @@
 //! Tests of requests that a slow broker delivers late. They must not free partitions that their member still
 //! reads.
 
-use super::assignor::TopicIdPartition;
 use super::records::GroupValue;
-use super::state::Partitions;
 use super::*;
-use crate::access::Principal;
-use crate::metadata::command::Refusal;
-use crate::{ErrorCode, PartitionId, Timestamp, TopicId, TopicName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_types::access::Principal;
+use thalweg_types::group::Partitions;
+use thalweg_types::group::{InstanceId, MemberEpoch, MemberId, Subscription};
+use thalweg_types::{ErrorCode, PartitionId, Refusal, Timestamp, TopicId, TopicIdPartition, TopicName};
 
 struct OneTopic;
 
@@ -61,10 +60,10 @@ impl Heartbeat {
     }
 }
 
-fn say(group: &mut Group, beat: &Heartbeat) -> Result<HeartbeatAnswer, Refusal> {
-    let (changes, answer) = group.heartbeat(beat, Timestamp(1))?;
+fn say(group: &mut Group, beat: &Heartbeat) -> Result<HeartbeatOutcome, Refusal> {
+    let (changes, response) = group.heartbeat(beat, Timestamp(1))?;
     changes.iter().for_each(|change| group.replay(change));
-    Ok(answer)
+    Ok(response)
 }
 
 fn assign(group: &mut Group) {
@@ -156,14 +155,14 @@ fn a_delayed_subscription_change_is_ignored() {
 fn a_delayed_copy_of_a_join_frees_no_partitions() {
     let mut group = two_members();
     let a = current(&group, "a");
-    let answer = say(&mut group, &beat("a", a.epoch.0, &[0, 1], None)).unwrap();
-    assert_eq!(answer.assignment, Some(set(&[0])));
+    let response = say(&mut group, &beat("a", a.epoch.0, &[0, 1], None)).unwrap();
+    assert_eq!(response.assignment, Some(set(&[0])));
     let asked = current(&group, "a");
     assert!(asked.revoking.keys().eq(set(&[1]).iter()));
-    // Copies of both attempts arrive. Each gets the current state of the member as its answer.
+    // Copies of both attempts arrive. Each gets the current state of the member as its response.
     for number in [1, 2] {
-        let answer = say(&mut group, &join("a", 1, number)).unwrap();
-        assert_eq!((answer.epoch, answer.assignment), (asked.epoch, Some(set(&[0]))));
+        let response = say(&mut group, &join("a", 1, number)).unwrap();
+        assert_eq!((response.epoch, response.assignment), (asked.epoch, Some(set(&[0]))));
         assert_eq!(current(&group, "a"), asked);
     }
     // A new attempt starts a new membership, and so does another process with the same id.
@@ -195,7 +194,7 @@ fn a_delayed_leave_does_not_remove_a_member_that_joined_again() {
     let mut group = Group::default();
     say(&mut group, &join("a", 1, 1)).unwrap();
     assign(&mut group);
-    // The member gave up waiting for the answer, left without a known epoch, and joined again.
+    // The member gave up waiting for the response, left without a known epoch, and joined again.
     let goodbye = |life, number| Heartbeat {
         attempt: Some(Attempt { life, number }),
         has: None,
@@ -218,8 +217,8 @@ fn a_repeated_join_gets_the_current_assignment() {
     let mut group = Group::default();
     assert_eq!(say(&mut group, &join("a", 1, 1)).unwrap().epoch, MemberEpoch::JOIN);
     assign(&mut group);
-    let answer = say(&mut group, &join("a", 1, 1)).unwrap();
-    assert_eq!((answer.epoch, answer.assignment), (MemberEpoch(1), Some(set(&[0, 1]))));
+    let response = say(&mut group, &join("a", 1, 1)).unwrap();
+    assert_eq!((response.epoch, response.assignment), (MemberEpoch(1), Some(set(&[0, 1]))));
     assert_eq!(current(&group, "a").epoch, MemberEpoch(1));
 }
 

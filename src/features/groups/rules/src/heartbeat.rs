@@ -2,22 +2,21 @@
 //! the next step of the assignment.
 //!
 //! The handlers do not change the group. They return the records that change it. The caller replays and
-//! writes these records, and answers the member when they are durable. After each prefix of the records the
+//! writes these records, and responds to the member when they are durable. After each prefix of the records the
 //! group is in a valid state.
 
-use super::assignor::TopicIdPartition;
-use super::ids::{InstanceId, MemberEpoch, MemberId};
 use super::reconcile::{self, Report};
 use super::records::{Change, GroupValue, MemberValue};
-use super::state::{Attempt, Current, Group, Member, Partitions, Subscription};
-use crate::access::{OWNED_BY_OTHER, Reader};
-use crate::metadata::command::Refusal;
-use crate::planted::{Bug, planted};
-use crate::{ErrorCode, Timestamp, TopicId, TopicName};
+use super::state::{Attempt, Current, Group, Member};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_types::access::{OWNED_BY_OTHER, Reader};
+use thalweg_types::group::ids::{InstanceId, MemberEpoch, MemberId};
+use thalweg_types::group::{Partitions, Subscription};
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::{ErrorCode, Refusal, Timestamp, TopicId, TopicIdPartition, TopicName};
 
 /// The maximum number of members of a group (`group.max.size`).
 pub const MAX_MEMBERS: usize = 10_000;
@@ -61,9 +60,9 @@ pub struct Heartbeat {
     pub leaving: Option<MemberEpoch>,
 }
 
-/// The answer to a heartbeat.
+/// The response to a heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HeartbeatAnswer {
+pub struct HeartbeatOutcome {
     /// The epoch to send from now on.
     pub epoch: MemberEpoch,
     /// The member's assignment; `None` if it has not changed.
@@ -71,10 +70,13 @@ pub struct HeartbeatAnswer {
 }
 
 /// The existing topics, by name, with the data that groups need.
+///
+/// An implementation is a snapshot: a method returns the same result for the same arguments, and does no I/O.
+/// The rules of groups and queues rely on this, because they look up a topic several times in one step.
 pub trait TopicLookup {
-    /// The id and the partition count of the topic with this name.
+    /// The id and the partition count of the topic with this name. `None` if there is no such topic.
     fn topic(&self, name: &TopicName) -> Option<(TopicId, i32)>;
-    /// The topics that match a pattern; empty if the pattern is not resolved yet.
+    /// The topics whose whole name matches a pattern, without internal topics. Empty if the pattern is invalid.
     fn matching(&self, pattern: &str) -> Arc<BTreeSet<TopicName>>;
     /// Whether the access rules let the principal read a topic. True if there is no access control.
     fn may_read(&self, _reader: &Reader, _topic: &TopicName) -> bool {
@@ -91,7 +93,7 @@ impl Group {
         &self,
         beat: &Heartbeat,
         now: Timestamp,
-    ) -> Result<(Vec<Change>, HeartbeatAnswer), Refusal> {
+    ) -> Result<(Vec<Change>, HeartbeatOutcome), Refusal> {
         self.check_owners(beat)?;
         match beat.epoch {
             MemberEpoch::LEAVE => self.leave(beat, now),
@@ -108,7 +110,7 @@ impl Group {
     /// previous process is gone although it did not leave the group.
     ///
     /// Errors: as [`heartbeat`](Self::heartbeat).
-    pub fn replace(&self, beat: &Heartbeat) -> Result<(Vec<Change>, HeartbeatAnswer), Refusal> {
+    pub fn replace(&self, beat: &Heartbeat) -> Result<(Vec<Change>, HeartbeatOutcome), Refusal> {
         self.check_owners(beat)?;
         self.join(beat, true)
     }
@@ -131,7 +133,7 @@ impl Group {
         by_instance.into_iter().chain([&beat.member]).try_for_each(|id| self.check_owner(id.as_str(), caller))
     }
 
-    fn join(&self, beat: &Heartbeat, replaces: bool) -> Result<(Vec<Change>, HeartbeatAnswer), Refusal> {
+    fn join(&self, beat: &Heartbeat, replaces: bool) -> Result<(Vec<Change>, HeartbeatOutcome), Refusal> {
         let subscription = beat.subscription.as_ref().ok_or_else(|| {
             let message = "a joining member must name its topics";
             Refusal::field(ErrorCode::InvalidRequest, "subscription", message)
@@ -184,7 +186,7 @@ impl Group {
         // A previous process with the same id may still have commits on their way. So the member gets its
         // partitions with an epoch that the previous process cannot know: with the next target, which assigns
         // the same partitions. If the previous process never reached the current target, the epoch of the
-        // current target is new enough. So a member that only repeats its join because an answer was lost
+        // current target is new enough. So a member that only repeats its join because a response was lost
         // does not wait again and again.
         let may_know = |epoch: MemberEpoch| epoch == MemberEpoch::LEAVE_FOR_NOW || epoch >= self.target_epoch;
         let was_known = known
@@ -198,7 +200,7 @@ impl Group {
             let nothing = Report { has: &empty, heard: None };
             self.step(id, former, &current, Some(nothing), target.unwrap_or(&empty))
         };
-        let answer = HeartbeatAnswer {
+        let outcome = HeartbeatOutcome {
             epoch: current.epoch,
             assignment: Some(current.owned.keys().copied().collect()),
         };
@@ -226,19 +228,19 @@ impl Group {
             changes.push(Change::Target(former.clone(), None));
             changes.push(Change::Member(former.clone(), None));
         }
-        Ok((changes, answer))
+        Ok((changes, outcome))
     }
 
     /// Handles a join that has already been applied: a delayed copy of an earlier attempt, or a repetition
-    /// because the answer was lost. The member is in the group, and its assignment may have changed since.
+    /// because the response was lost. The member is in the group, and its assignment may have changed since.
     /// Starting again would treat revoked partitions as given back. If the member still waits for this
-    /// answer, it has not received the answer to a later attempt either, so it can start with the current
+    /// response, it has not received the response to a later attempt either, so it can start with the current
     /// assignment.
     fn repeated_join(
         &self,
         id: &MemberId,
         current: &Current,
-    ) -> Result<(Vec<Change>, HeartbeatAnswer), Refusal> {
+    ) -> Result<(Vec<Change>, HeartbeatOutcome), Refusal> {
         if current.epoch == MemberEpoch::LEAVE_FOR_NOW {
             let message = "the member has left the group temporarily since it sent this request";
             return Err(Refusal::field(ErrorCode::FencedMemberEpoch, "join_attempt", message));
@@ -248,16 +250,16 @@ impl Group {
             MemberEpoch::JOIN => self.next(id, current, None),
             _ => current.clone(),
         };
-        let answer = answer(&next, true);
+        let outcome = outcome_of(&next, true);
         let change = (next != *current).then(|| Change::Current(id.clone(), Some(next)));
-        Ok((change.into_iter().collect(), answer))
+        Ok((change.into_iter().collect(), outcome))
     }
 
-    fn beat(&self, beat: &Heartbeat) -> Result<(Vec<Change>, HeartbeatAnswer), Refusal> {
+    fn beat(&self, beat: &Heartbeat) -> Result<(Vec<Change>, HeartbeatOutcome), Refusal> {
         let id = &beat.member;
         let member = self.check_member(id, beat.instance.as_ref())?;
         let current = &member.current;
-        // A member that has not received the last answer still uses the previous epoch. The epoch advanced
+        // A member that has not received the last response still uses the previous epoch. The epoch advanced
         // only after the member had given back all revoked partitions, so it may keep all partitions that it
         // has.
         let owned = |has: &Partitions| has.iter().all(|at| current.holds(at).is_some());
@@ -285,10 +287,10 @@ impl Group {
         // may still arrive.
         let new_attempt = beat.attempt.filter(|_| requested.is_some());
         let settled = self.epoch == self.target_epoch && current.is_settled(self.target_epoch);
-        // The most common case: nothing to do. A member that has not received the last answer gets the answer
-        // again before it advances. So it is never two epochs behind, however many answers are lost.
+        // The most common case: nothing to do. A member that has not received the last response gets the response
+        // again before it advances. So it is never two epochs behind, however many responses are lost.
         if changed.is_none() && new_attempt.is_none() && (settled || repeated) {
-            return Ok((Vec::new(), answer(current, beat.has.is_some() || repeated)));
+            return Ok((Vec::new(), outcome_of(current, beat.has.is_some() || repeated)));
         }
         let mut changes = Vec::new();
         let mut current = Cow::Borrowed(current);
@@ -302,25 +304,25 @@ impl Group {
             changes.push(Change::Member(id.clone(), Some(value)));
         }
         if repeated {
-            let answer = answer(&current, true);
+            let outcome = outcome_of(&current, true);
             if *current != member.current {
                 changes.push(Change::Current(id.clone(), Some(current.into_owned())));
             }
-            return Ok((changes, answer));
+            return Ok((changes, outcome));
         }
         let report = beat.has.as_ref().map(|has| Report { has, heard: beat.heard });
         let next = self.next(id, &current, report);
-        let answer = answer(&next, next.owned != current.owned || beat.has.is_some());
+        let outcome = outcome_of(&next, next.owned != current.owned || beat.has.is_some());
         if next != member.current {
             changes.push(Change::Current(id.clone(), Some(next)));
         }
-        Ok((changes, answer))
+        Ok((changes, outcome))
     }
 
-    fn leave(&self, beat: &Heartbeat, now: Timestamp) -> Result<(Vec<Change>, HeartbeatAnswer), Refusal> {
+    fn leave(&self, beat: &Heartbeat, now: Timestamp) -> Result<(Vec<Change>, HeartbeatOutcome), Refusal> {
         self.check_leave(beat)?;
-        let answer = HeartbeatAnswer { epoch: MemberEpoch::LEAVE, assignment: None };
-        Ok((self.removal_changes(std::slice::from_ref(&beat.member), now), answer))
+        let outcome = HeartbeatOutcome { epoch: MemberEpoch::LEAVE, assignment: None };
+        Ok((self.removal_changes(std::slice::from_ref(&beat.member), now), outcome))
     }
 
     /// Checks a request to leave. If the member has joined again with the same id, a request of the previous
@@ -332,7 +334,7 @@ impl Group {
         let is_former = |epoch: MemberEpoch| {
             epoch > MemberEpoch::JOIN && now != MemberEpoch::LEAVE_FOR_NOW && epoch != now && epoch != before
         };
-        // A member that never received the answer to its join has no epoch, but it has numbered its attempts.
+        // A member that never received the response to its join has no epoch, but it has numbered its attempts.
         if let (Some(said), Some(joined_by)) = (beat.attempt, member.current.joined_by)
             && said.is_no_later_than(joined_by)
         {
@@ -348,7 +350,7 @@ impl Group {
         Ok(member)
     }
 
-    fn leave_for_now(&self, beat: &Heartbeat) -> Result<(Vec<Change>, HeartbeatAnswer), Refusal> {
+    fn leave_for_now(&self, beat: &Heartbeat) -> Result<(Vec<Change>, HeartbeatOutcome), Refusal> {
         let member = self.check_leave(beat)?;
         if member.instance.is_none() {
             let message = "only a static member can come back; leave with -1";
@@ -364,9 +366,9 @@ impl Group {
             waiting: false,
             ..member.current
         };
-        let answer = HeartbeatAnswer { epoch: MemberEpoch::LEAVE_FOR_NOW, assignment: None };
+        let outcome = HeartbeatOutcome { epoch: MemberEpoch::LEAVE_FOR_NOW, assignment: None };
         let changed = away != member.current;
-        Ok((changed.then(|| Change::Current(beat.member.clone(), Some(away))).into_iter().collect(), answer))
+        Ok((changed.then(|| Change::Current(beat.member.clone(), Some(away))).into_iter().collect(), outcome))
     }
 
     /// The member that uses the instance id with which another process wants to join, unless this member is
@@ -466,10 +468,10 @@ impl Group {
     }
 }
 
-fn answer(current: &Current, whole: bool) -> HeartbeatAnswer {
+fn outcome_of(current: &Current, whole: bool) -> HeartbeatOutcome {
     // A member that joined before the first target was computed is still at epoch 0.
     let assignment = whole.then(|| current.owned.keys().copied().collect());
-    HeartbeatAnswer { epoch: current.epoch, assignment }
+    HeartbeatOutcome { epoch: current.epoch, assignment }
 }
 
 impl MemberValue {
@@ -504,7 +506,9 @@ fn check(subscription: &Subscription) -> Result<(), Refusal> {
     if subscription.pattern.as_ref().is_some_and(|pattern| pattern.len() > MAX_PATTERN) {
         return wrong("subscription.pattern", format!("a pattern has at most {MAX_PATTERN} bytes"));
     }
-    if let Some(Err(error)) = subscription.assignor.as_deref().map(str::parse::<super::Assignor>) {
+    if let Some(Err(error)) =
+        subscription.assignor.as_deref().map(str::parse::<thalweg_types::group::Assignor>)
+    {
         return wrong("subscription.assignor", error.to_string());
     }
     Ok(())

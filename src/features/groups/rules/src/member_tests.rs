@@ -1,14 +1,16 @@
 //! Tests of members against the coordinator's side of the protocol, over a network that loses, delays and
 //! repeats messages.
 
-use super::*;
-use crate::ErrorCode;
-use crate::group::assignor::{TopicIdPartition, TopicSpec};
-use crate::group::{Attempt, Change, Group, GroupState, Heartbeat, TopicLookup};
-use crate::{Timestamp, TopicId, TopicName};
+use crate::assignor::TopicSpec;
+use crate::{Attempt, Change, Group, GroupState, Heartbeat, TopicLookup};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
+use thalweg_types::Refusal;
+use thalweg_types::group::member::{Answer, Event, Outgoing, Timeouts};
+use thalweg_types::group::{InstanceId, MemberEpoch, MemberId, Membership, Partitions, Subscription};
+use thalweg_types::{ErrorCode, Timestamp, TopicId, TopicIdPartition, TopicName};
 
 const SESSION: u64 = 6_000;
 const REBALANCE: u64 = 8_000;
@@ -42,20 +44,20 @@ struct Asked {
     arrives: u64,
     process: usize,
     beat: Outgoing,
-    /// The number that the answer refers to; 0: nobody waits for the answer any more.
+    /// The number that the response refers to; 0: nobody waits for the response any more.
     number: u64,
 }
 
-/// An answer on its way to the member.
+/// A response on its way to the member.
 #[derive(Debug, Clone)]
-struct Answered {
+struct ResponseInFlight {
     arrives: u64,
     process: usize,
     number: u64,
     outcome: Result<Answer, Refusal>,
 }
 
-/// An answer that the coordinator holds until there is news.
+/// A response that the coordinator holds until there is news.
 #[derive(Debug)]
 struct Held {
     process: usize,
@@ -84,7 +86,7 @@ struct World {
     group: Group,
     processes: Vec<Process>,
     asked: Vec<Asked>,
-    answered: Vec<Answered>,
+    responses: Vec<ResponseInFlight>,
     held: BTreeMap<MemberId, Held>,
     sessions: BTreeMap<MemberId, u64>,
     /// The deadline for giving back the partitions that are being revoked. Each revocation has its own
@@ -107,7 +109,7 @@ impl World {
             group: Group::default(),
             processes: Vec::new(),
             asked: Vec::new(),
-            answered: Vec::new(),
+            responses: Vec::new(),
             held: BTreeMap::new(),
             sessions: BTreeMap::new(),
             revocation_deadlines: BTreeMap::new(),
@@ -167,8 +169,10 @@ impl World {
         }
         for change in changes {
             if let Change::Target(id, Some(target)) = change {
-                let all = (0..self.topics.0)
-                    .map(|n| TopicIdPartition { topic: TopicId([1; 16]), partition: crate::PartitionId(n) });
+                let all = (0..self.topics.0).map(|n| TopicIdPartition {
+                    topic: TopicId([1; 16]),
+                    partition: thalweg_types::PartitionId(n),
+                });
                 self.excluded.extend(all.filter(|at| !target.contains(at)).map(|at| (id.clone(), at)));
             }
         }
@@ -195,44 +199,44 @@ impl World {
         let before = self.group.members.get(&id).map(|member| member.current.clone());
         let outcome = match self.group.heartbeat(&heartbeat, Timestamp(1)) {
             Err(refusal) => Err(refusal),
-            Ok((changes, answer)) => {
+            Ok((changes, response)) => {
                 self.replay(&changes);
-                Ok(answer)
+                Ok(response)
             }
         };
-        // The member has sent a newer request, so the held answer to the previous one is not needed.
+        // The member has sent a newer request, so the held response to the previous one is not needed.
         if outcome.is_ok()
             && let Some(held) = self.held.remove(&id)
         {
-            let answer = Answer {
+            let response = Answer {
                 epoch: held.told.0,
                 assignment: None,
                 step: None,
                 interval: INTERVAL,
                 session: None,
             };
-            self.reply(held.process, held.number, Ok(answer));
+            self.reply(held.process, held.number, Ok(response));
         }
         let stays = beat.epoch >= MemberEpoch::JOIN;
-        if let Ok(answer) = &outcome
+        if let Ok(response) = &outcome
             && stays
         {
             let owned = before.map(|current| current.owned.into_keys().collect());
             let told = (beat.epoch, beat.has.clone().or(owned).unwrap_or_default());
             let until = self.now + beat.max_wait.as_millis() as u64;
-            if told == (answer.epoch, self.owned(&id)) && self.now < until {
+            if told == (response.epoch, self.owned(&id)) && self.now < until {
                 self.sessions.insert(id.clone(), self.now + SESSION + (until - self.now));
                 self.held.insert(id, Held { process, number, until, told });
                 return;
             }
         }
         let step = self.step(&id);
-        let outcome = outcome.map(|answer| {
+        let outcome = outcome.map(|response| {
             if stays {
                 self.sessions.insert(id.clone(), self.now + SESSION);
             }
-            let assignment = answer.assignment.or_else(|| stays.then(|| self.owned(&id)));
-            Answer { epoch: answer.epoch, assignment, step, interval: INTERVAL, session: None }
+            let assignment = response.assignment.or_else(|| stays.then(|| self.owned(&id)));
+            Answer { epoch: response.epoch, assignment, step, interval: INTERVAL, session: None }
         });
         self.reply(process, number, outcome);
     }
@@ -244,8 +248,9 @@ impl World {
         let copies = if self.chaos && self.chance(8) { 2 } else { 1 };
         for _ in 0..copies {
             let late = if self.chaos && self.chance(6) { self.draw(3_000) } else { self.draw(60) };
-            let answer = Answered { arrives: self.now + late, process, number, outcome: outcome.clone() };
-            self.answered.push(answer);
+            let response =
+                ResponseInFlight { arrives: self.now + late, process, number, outcome: outcome.clone() };
+            self.responses.push(response);
         }
     }
 
@@ -285,8 +290,8 @@ impl World {
             }
             let step = self.step(&id);
             self.sessions.insert(id, self.now + SESSION);
-            let answer = Answer { epoch, assignment: Some(owned), step, interval: INTERVAL, session: None };
-            self.reply(held.process, held.number, Ok(answer));
+            let response = Answer { epoch, assignment: Some(owned), step, interval: INTERVAL, session: None };
+            self.reply(held.process, held.number, Ok(response));
         }
     }
 
@@ -309,13 +314,12 @@ impl World {
         }
         self.coordinate();
         let now = self.now;
-        let (ready, later): (Vec<_>, Vec<_>) = self
-            .answered
-            .drain(..)
-            .partition(|answer| answer.arrives <= now && self.processes[answer.process].frozen_until <= now);
-        self.answered = later;
-        for answer in ready {
-            self.processes[answer.process].member.answered(answer.number, answer.outcome, ms(now));
+        let (ready, later): (Vec<_>, Vec<_>) = self.responses.drain(..).partition(|response| {
+            response.arrives <= now && self.processes[response.process].frozen_until <= now
+        });
+        self.responses = later;
+        for response in ready {
+            self.processes[response.process].member.answered(response.number, response.outcome, ms(now));
         }
         for index in 0..self.processes.len() {
             if self.processes[index].frozen_until <= now {
@@ -346,7 +350,7 @@ impl World {
                     }
                     let late = if self.chaos { self.draw(400) } else { self.draw(40) };
                     // The member gave up waiting and asked another broker, but the first request still
-                    // arrives. Its answer is dropped.
+                    // arrives. Its response is dropped.
                     if self.chaos && self.chance(4) {
                         let arrives = now + late + self.draw(4_000);
                         self.asked.push(Asked { arrives, process: index, beat: beat.clone(), number: 0 });
@@ -392,10 +396,7 @@ impl World {
         for (index, process) in self.processes.iter().enumerate() {
             // The coordinator removes members that are silent or do not give partitions back. A frozen
             // process cannot notice this.
-            let member = &process.member;
-            let revoking = member.revoking.as_ref().map(|revoking| revoking.report_deadline);
-            let out = [Some(member.last_answered + ms(SESSION)), revoking, member.report_deadline];
-            let out = out.into_iter().flatten().any(|at| ms(self.now) >= at);
+            let out = ms(self.now) >= process.member.earliest_removal();
             if out && process.frozen_until > self.now {
                 continue;
             }

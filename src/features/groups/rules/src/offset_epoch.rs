@@ -7,8 +7,8 @@
 //! An inferred epoch may be later than that of the last record read, which is harmless. It must never be earlier:
 //! the group would then repeat records after an ordinary change of the leader.
 
-use crate::metadata::TopicImage;
-use crate::{LeaderEpoch, PartitionId};
+use thalweg_metadata::TopicImage;
+use thalweg_types::{LeaderEpoch, PartitionId};
 
 /// The stored value of the inferred epoch 0. Later epochs count down from it.
 const FIRST_INFERRED: i32 = -2;

@@ -2,10 +2,10 @@
 //! version 3 is used if the id is not known. Without the id, a topic that is deleted and created again under
 //! the same name would continue at the old offsets.
 
-use super::bytes::{Reader, put_text, put_varint};
-use super::records::RecordError;
 use super::state::CommittedOffset;
-use crate::{LeaderEpoch, Offset, Timestamp, TopicId};
+use thalweg_types::shard::RecordError;
+use thalweg_types::shard::bytes::{Reader, put_text, put_varint};
+use thalweg_types::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 const WITHOUT_ID: i16 = 3;
 const WITH_ID: i16 = 4;
@@ -79,8 +79,9 @@ pub(super) fn decode_offset(bytes: &[u8]) -> Result<CommittedOffset, RecordError
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::{Change, GroupId, GroupRecord};
-    use crate::{PartitionId, TopicName};
+    use crate::{Change, GroupRecord};
+    use thalweg_types::group::GroupId;
+    use thalweg_types::{PartitionId, TopicName};
 
     fn record(topic: Option<TopicId>) -> GroupRecord {
         let value = CommittedOffset {

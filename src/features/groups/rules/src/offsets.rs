@@ -1,16 +1,14 @@
 //! Commits and expires the offsets of a group.
 
-use super::assignor::TopicIdPartition;
 use super::heartbeat::TopicLookup;
-use super::ids::{InstanceId, MemberEpoch, MemberId};
-use super::records::{Change, MAX_OFFSET_METADATA};
+use super::records::{Change, GroupValue, MAX_OFFSET_METADATA};
 use super::state::{CommittedOffset, Group};
-use crate::metadata::command::Refusal;
-use crate::planted::{Bug, planted};
-use crate::topic_changes::KnownTopic;
-use crate::{ErrorCode, PartitionId, Timestamp, TopicId, TopicName};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use thalweg_types::group::ids::{InstanceId, MemberEpoch, MemberId};
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::topic_changes::KnownTopic;
+use thalweg_types::{ErrorCode, PartitionId, Refusal, Timestamp, TopicId, TopicIdPartition, TopicName};
 
 /// The caller of a commit.
 #[derive(Debug, Clone, PartialEq)]
@@ -91,8 +89,23 @@ impl Group {
         Ok(changes)
     }
 
+    /// The changes that give the group another filter. It applies from the committed offsets on, so nobody may be
+    /// about to commit others.
+    ///
+    /// Errors: `GROUP_NOT_EMPTY`, `UNSTABLE_OFFSETS`.
+    pub fn set_filter(&self, filter: String) -> Result<Vec<Change>, Refusal> {
+        if !self.members.is_empty() {
+            let message = "the group has members; stop them before you change its filter";
+            return Err(Refusal::new(ErrorCode::GroupNotEmpty, message));
+        }
+        if let Some(at) = self.pending.first_open() {
+            return Err(unstable(at));
+        }
+        Ok(vec![Change::Group(Some(GroupValue { filter, ..self.value() }))])
+    }
+
     /// Checks whether the caller may read committed offsets. Callers that are not members always may. A
-    /// member with an old epoch gets an error, so that it does not take an answer for "nothing was
+    /// member with an old epoch gets an error, so that it does not take a response for "nothing was
     /// committed".
     ///
     /// Errors: `UNKNOWN_MEMBER`, `FENCED_MEMBER_EPOCH`.
@@ -112,7 +125,7 @@ impl Group {
     /// also true of a partition that is empty now, because records may arrive before the group returns.
     ///
     /// The offsets expire when they are older than `retention`, and no member has subscribed to their topic. Without
-    /// members, the group must also have been empty for this time. A group without members and offsets is deleted
+    /// members, the group must also have been empty for this time. A group without members, offsets and filter is deleted
     /// immediately. Offsets that are part of an open transaction never expire, and neither does their group.
     pub fn expire(
         &self,
@@ -131,7 +144,7 @@ impl Group {
         }
         let is_expired = |name: &TopicName, offset: &CommittedOffset| old(offset.at) && is_gone(name);
         let mut changes = self.forget_offsets(|(name, _), offset| is_expired(name, offset));
-        if self.offsets.iter().all(|((name, _), offset)| is_expired(name, offset)) {
+        if self.filter.is_empty() && self.offsets.iter().all(|((name, _), offset)| is_expired(name, offset)) {
             changes.push(Change::Group(None));
         }
         changes
@@ -177,7 +190,7 @@ impl Group {
         let mut former: BTreeSet<PartitionId> = BTreeSet::new();
         for (at, _) in self.pending.of_topic(name).filter(|(_, pending)| is_former(&pending.offset)) {
             changes.push(Change::Pending(name.clone(), at.1, None));
-            former.extend(Some(at.1).filter(|_| !self.offsets.contains_key(at)));
+            former.extend((!self.offsets.contains_key(at)).then_some(at.1));
         }
         let read = self.offsets_of(name).filter(|(_, offset)| is_former(offset));
         former.extend(read.map(|((_, partition), _)| *partition));

@@ -8,12 +8,11 @@
 use super::offsets::Committer;
 use super::records::Change;
 use super::state::{CommittedOffset, Group};
-use crate::metadata::command::Refusal;
-use crate::planted::{Bug, planted};
-use crate::transaction::{EndMarker, Outcome};
-use crate::{ErrorCode, PartitionId, ProducerEpoch, ProducerId, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{ErrorCode, PartitionId, ProducerEpoch, ProducerId, Refusal, TopicId, TopicName};
 
 /// An offset that counts when its transaction is committed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

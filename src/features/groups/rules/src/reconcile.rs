@@ -1,10 +1,11 @@
 //! Moves one member from its current partitions to its target (KIP-848). First it gives partitions back, then
 //! its epoch advances, then it gets the free partitions. Other members do not change.
 
-use super::assignor::TopicIdPartition;
-use super::ids::MemberEpoch;
-use super::state::{Current, Partitions};
+use super::state::Current;
 use std::collections::BTreeMap;
+use thalweg_types::TopicIdPartition;
+use thalweg_types::group::Partitions;
+use thalweg_types::group::ids::MemberEpoch;
 
 /// The partitions that a member reports.
 #[derive(Debug, Clone, Copy)]
@@ -78,7 +79,7 @@ fn step_without_count(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{PartitionId, TopicId};
+    use thalweg_types::{PartitionId, TopicId};
 
     fn p(n: i32) -> TopicIdPartition {
         TopicIdPartition { topic: TopicId([1; 16]), partition: PartitionId(n) }

@@ -6,24 +6,21 @@
 //! the value is a version byte followed by MessagePack with field names. A record without a value is a
 //! tombstone.
 
-use super::assignor::TopicIdPartition;
-use super::bytes::{Reader, put_text};
 use super::classic::Generation;
-use super::ids::{GroupId, InstanceId, MemberEpoch, MemberId};
 use super::offset_value::{decode_offset, encode_offset};
 use super::pending::PendingOffset;
-use super::state::{Attempt, CommittedOffset, Current, Partitions, Subscription};
-use crate::msgpack;
-use crate::{PartitionId, Timestamp, TopicId, TopicName};
-use serde::de::DeserializeOwned;
+use super::state::{Attempt, CommittedOffset, Current};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use thalweg_types::group::ids::{GroupId, InstanceId, MemberEpoch, MemberId};
+use thalweg_types::group::{Partitions, Subscription};
+use thalweg_types::shard::bytes::{Reader, put_text};
+use thalweg_types::shard::{RecordError, pack, unpack};
+use thalweg_types::{PartitionId, Timestamp, TopicId, TopicIdPartition, TopicName};
 
 /// The maximum length of the text that is committed with an offset, in bytes (`offset.metadata.max.bytes`).
 pub const MAX_OFFSET_METADATA: usize = 4096;
-/// The maximum length of a value, in bytes. Enough for a member with all partitions of the largest topic.
-pub const MAX_VALUE_BYTES: usize = 8 << 20;
 
 const OFFSET_KEY: i16 = 1;
 const GROUP_KEY: i16 = 100;
@@ -33,7 +30,6 @@ const CURRENT_KEY: i16 = 103;
 const PENDING_KEY: i16 = 104;
 const CLASSIC_KEY: i16 = 105;
 const REPLACED_KEY: i16 = 106;
-const VALUE_FORMAT: u8 = 1;
 
 /// A decoded record of a group. A change to `None` deletes what the key names.
 #[derive(Debug, Clone, PartialEq)]
@@ -78,6 +74,9 @@ pub struct GroupValue {
     pub topics_hash: u64,
     /// See [`Group::empty_since`](super::state::Group::empty_since).
     pub empty_since: Option<Timestamp>,
+    /// See [`Group::filter`](super::state::Group::filter).
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub filter: String,
 }
 
 /// A member and its subscription.
@@ -98,17 +97,6 @@ pub struct MemberValue {
     /// See [`Member::classic_protocols`](super::state::Member::classic_protocols).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub classic_protocols: Vec<Arc<str>>,
-}
-
-/// A key or value that this version cannot decode.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum RecordError {
-    /// A newer version wrote the record.
-    #[error("a key of kind {0} is not known; a newer version wrote it")]
-    UnknownKind(i16),
-    /// The bytes are damaged.
-    #[error("a record of an internal topic is malformed: {0}")]
-    Malformed(&'static str),
 }
 
 impl GroupRecord {
@@ -283,29 +271,11 @@ impl From<StoredCurrent> for Current {
     }
 }
 
-pub(crate) fn pack<T: Serialize>(value: &T) -> Vec<u8> {
-    let mut bytes = vec![VALUE_FORMAT];
-    msgpack::write(&mut bytes, value);
-    bytes
-}
-
-pub(crate) fn unpack<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RecordError> {
-    if bytes.len() > MAX_VALUE_BYTES {
-        return Err(RecordError::Malformed("a value is too long"));
-    }
-    match bytes.split_first() {
-        Some((&VALUE_FORMAT, body)) => msgpack::read(body)
-            .map(|(value, _)| value)
-            .map_err(|_| RecordError::Malformed("a value does not decode")),
-        _ => Err(RecordError::Malformed("the format of a value")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::state::Group;
     use super::*;
-    use crate::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
+    use thalweg_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
     fn offset() -> GroupRecord {
         let value = CommittedOffset {
@@ -359,6 +329,7 @@ mod tests {
             Change::Pending(TopicName::new("t").unwrap(), PartitionId(2), Some(pending)),
             Change::Pending(TopicName::new("t").unwrap(), PartitionId(0), None),
             Change::Group(Some(Group::default().value())),
+            Change::Group(Some(GroupValue { filter: "key=a".to_owned(), ..Group::default().value() })),
             Change::Group(None),
             Change::Member(member.clone(), Some(value)),
             Change::Member(member.clone(), None),

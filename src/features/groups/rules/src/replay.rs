@@ -4,12 +4,12 @@
 //! member's partitions may come before the record of the member itself, and there may be tombstones for
 //! unknown keys.
 
-use super::assignor::Assignor;
-use super::ids::MemberId;
 use super::records::{Change, GroupValue, MemberValue};
-use super::state::{Group, Member, Subscription};
+use super::state::{Group, Member};
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_types::group::ids::MemberId;
+use thalweg_types::group::{Assignor, Subscription};
 
 impl Group {
     /// Applies a change. Changes must be applied in the order of the log.
@@ -39,6 +39,7 @@ impl Group {
                 self.assignor = value.assignor.parse().unwrap_or_default();
                 self.topics_hash = value.topics_hash;
                 self.empty_since = value.empty_since;
+                self.filter.clone_from(&value.filter);
             }
             // Separate records have deleted the members and offsets. Any that still exist in a compacted log
             // were written later.
@@ -48,6 +49,7 @@ impl Group {
                 self.assignor = Assignor::default();
                 self.topics_hash = 0;
                 self.empty_since = None;
+                self.filter.clear();
             }
             Change::Classic(generation) => self.classic.clone_from(generation),
             Change::Member(id, Some(value)) => self.put_member(id, value),
@@ -122,6 +124,7 @@ impl Group {
             assignor: Assignor::name(self.assignor).to_owned(),
             topics_hash: self.topics_hash,
             empty_since: self.empty_since,
+            filter: self.filter.clone(),
         }
     }
 

@@ -1,16 +1,16 @@
 //! The state of one group: its members, their target and current partitions, and the committed offsets.
 
-use super::assignor::{Assignor, TopicIdPartition};
 use super::classic::Generation;
-use super::ids::{InstanceId, MemberEpoch, MemberId};
 use super::offset_epoch::OffsetEpoch;
 use super::pending::PendingOffsets;
-use crate::access::Reader;
-use crate::{LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_types::group::Assignor;
+use thalweg_types::group::ids::{InstanceId, MemberEpoch, MemberId};
+use thalweg_types::group::{Partitions, Subscription};
+use thalweg_types::{LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicIdPartition, TopicName};
 
 /// A consumer group. Only [`replay`](super::records) changes it, so that the state in memory matches the log.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -40,37 +40,14 @@ pub struct Group {
     pub replaced: BTreeMap<(TopicId, PartitionId), CommittedOffset>,
     /// The time since which the group has had no members. Offsets of deleted topics expire relative to this time.
     pub empty_since: Option<Timestamp>,
+    /// The filter that brokers apply to the records of all members. Empty: there is none.
+    pub filter: String,
     /// The last stored generation of members with Kafka's classic protocol. `None` if there are none.
     pub classic: Option<Arc<Generation>>,
     /// Only used while a compacted log is replayed: the current partitions of members whose own record comes
     /// later.
     pub(super) pending_current: BTreeMap<MemberId, Current>,
 }
-
-/// A set of partitions.
-pub type Partitions = BTreeSet<TopicIdPartition>;
-
-/// The topics that a member wants to read, and its preferences.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Subscription {
-    /// Topics by name. The topics need not exist yet.
-    pub topics: BTreeSet<TopicName>,
-    /// Topics by a regular expression. The caller resolves it.
-    #[serde(default)]
-    pub pattern: Option<String>,
-    /// The member's rack or zone.
-    #[serde(default)]
-    pub rack: Option<Arc<str>>,
-    /// The assignor that the member prefers. The group uses the one that most members prefer.
-    #[serde(default)]
-    pub assignor: Option<String>,
-    /// Whom the member belongs to, and whose access rules limit the topics. `None`: the member may read all topics.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reader: Option<Reader>,
-}
-
-/// A pattern that matches no topic. It stands for an empty subscription, which only Kafka's clients may have.
-pub const NO_TOPIC: &str = "^$";
 
 /// A member of a group.
 #[derive(Debug, Clone, PartialEq)]
@@ -98,7 +75,7 @@ pub struct Member {
 pub struct Current {
     /// The group epoch that the member has reached.
     pub epoch: MemberEpoch,
-    /// The previous epoch. The member may still send it if an answer was lost.
+    /// The previous epoch. The member may still send it if a response was lost.
     pub previous_epoch: MemberEpoch,
     /// The member's partitions, each with the epoch at which the member got it. A commit with an older epoch
     /// may come from the time of another owner.
@@ -120,7 +97,7 @@ pub struct Current {
 }
 
 /// Identifies an attempt of a member to join, to change its subscription, to commit or to leave. A request
-/// that was repeated because of a missing answer may arrive late: a broker with connection problems may
+/// that was repeated because of a missing response may arrive late: a broker with connection problems may
 /// deliver it minutes later.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempt {

@@ -1,15 +1,17 @@
 //! Computes the target assignment of a group.
 
-use super::assignor::{Assignor, Subscriber, TopicSpec};
+use super::assignor::{Subscriber, TopicSpec};
 use super::heartbeat::TopicLookup;
-use super::ids::MemberId;
 use super::records::{Change, GroupValue};
-use super::state::{CommittedOffset, Group, Member, Subscription};
-use crate::access::Reader;
-use crate::topic_changes::KnownTopic;
-use crate::{PartitionId, Timestamp, TopicId, TopicName};
+use super::state::{CommittedOffset, Group, Member};
+use crate::assignor::assign;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use thalweg_types::access::Reader;
+use thalweg_types::group::ids::MemberId;
+use thalweg_types::group::{Assignor, Subscription};
+use thalweg_types::topic_changes::KnownTopic;
+use thalweg_types::{PartitionId, Timestamp, TopicId, TopicName};
 
 /// The subscriptions of all members, resolved to existing topics.
 struct Resolved<'a> {
@@ -68,7 +70,7 @@ impl Group {
         };
         let subscribers = names.iter().map(|(name, id)| (Arc::clone(name), subscriber(id))).collect();
         let assignor = self.elected_assignor();
-        let assignment = assignor.assign(&subscribers, &specs);
+        let assignment = assign(assignor, &subscribers, &specs);
 
         // The targets come first. If the log ends between these records, the epochs still differ and the
         // assignment is computed again.

@@ -6,15 +6,16 @@ mod static_members;
 mod topics;
 mod transactions;
 
-use super::assignor::TopicIdPartition;
-use super::state::Partitions;
 use super::*;
-use crate::metadata::command::Refusal;
-use crate::{ErrorCode, LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicName};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_types::group::Partitions;
+use thalweg_types::group::{GroupId, InstanceId, MemberEpoch, MemberId, Subscription};
+use thalweg_types::{
+    ErrorCode, LeaderEpoch, Offset, PartitionId, Refusal, Timestamp, TopicId, TopicIdPartition, TopicName,
+};
 
 /// Topics t1, t2, ... with these partition counts.
 #[derive(Default)]
@@ -92,7 +93,7 @@ impl Driver {
         name: &str,
         epoch: MemberEpoch,
         wish: Option<Subscription>,
-    ) -> Result<HeartbeatAnswer, Refusal> {
+    ) -> Result<HeartbeatOutcome, Refusal> {
         let process = self.processes.entry(member(name)).or_default().clone();
         let beat = Heartbeat {
             reader: None,
@@ -109,22 +110,22 @@ impl Driver {
             rebalance_timeout: Duration::from_secs(300),
             leaving: self.leaving,
         };
-        let (changes, answer) = match self.replaces {
+        let (changes, response) = match self.replaces {
             true => self.group.replace(&beat)?,
             false => self.group.heartbeat(&beat, Timestamp(1))?,
         };
         self.replay(changes);
         if let Some(process) = self.processes.get_mut(&member(name)) {
-            process.epoch = answer.epoch;
-            if let Some(assignment) = &answer.assignment {
+            process.epoch = response.epoch;
+            if let Some(assignment) = &response.assignment {
                 process.has = assignment.clone();
             }
         }
         self.check_no_partition_is_shared();
-        Ok(answer)
+        Ok(response)
     }
 
-    fn join(&mut self, name: &str) -> Result<HeartbeatAnswer, Refusal> {
+    fn join(&mut self, name: &str) -> Result<HeartbeatOutcome, Refusal> {
         let assignor = self.assignor.map(str::to_owned);
         let wish =
             Subscription { topics: BTreeSet::from([topic("t1")]), assignor, ..Subscription::default() };
@@ -134,7 +135,7 @@ impl Driver {
         self.send(name, MemberEpoch::JOIN, Some(wish))
     }
 
-    fn beat(&mut self, name: &str) -> Result<HeartbeatAnswer, Refusal> {
+    fn beat(&mut self, name: &str) -> Result<HeartbeatOutcome, Refusal> {
         let epoch = self.processes[&member(name)].epoch;
         if epoch == MemberEpoch::JOIN { self.join(name) } else { self.send(name, epoch, None) }
     }
@@ -266,8 +267,8 @@ fn requests_of_a_previous_membership_are_refused_after_joining_again() {
     let Committer::Member(_, former_epoch, _) = former else { unreachable!("it is a member") };
     assert!(group.commit(former.clone(), had[0], 100).is_ok());
     // The member has crashed and is back, while one of its commits is still on its way.
-    let answer = group.join("a").unwrap();
-    assert_eq!((answer.epoch, answer.assignment), (MemberEpoch::JOIN, Some(Partitions::new())));
+    let response = group.join("a").unwrap();
+    assert_eq!((response.epoch, response.assignment), (MemberEpoch::JOIN, Some(Partitions::new())));
     assert_eq!(group.commit(former.clone(), had[0], 130), Err(ErrorCode::FencedMemberEpoch));
     group.leaving = Some(former_epoch);
     let goodbye = group.send("a", MemberEpoch::LEAVE, None).unwrap_err();
@@ -275,7 +276,7 @@ fn requests_of_a_previous_membership_are_refused_after_joining_again() {
         (goodbye.code, goodbye.field.as_deref()),
         (ErrorCode::FencedMemberEpoch, Some("leaving_epoch"))
     );
-    // The answer was lost, so the member joins again. This does not delay its assignment.
+    // The response was lost, so the member joins again. This does not delay its assignment.
     let epoch = group.group.epoch;
     group.join("a").unwrap();
     assert_eq!(group.group.epoch, epoch);
@@ -302,7 +303,7 @@ fn requests_of_a_previous_membership_are_refused_after_joining_again() {
     let epoch = group.group.epoch;
     assert!(group.join("c").unwrap().epoch == epoch && group.group.epoch == epoch);
     group.leave("c", MemberEpoch::LEAVE);
-    // The answer with the first epoch was lost: the same applies.
+    // The response with the first epoch was lost: the same applies.
     group.join("a").unwrap();
     group.settle();
     assert_eq!((group.has("a"), group.has("b")), (had, others));
@@ -396,7 +397,7 @@ impl Driver {
         for _ in 0..3 {
             let wish = Subscription { pattern: Some("t".into()), ..Subscription::default() };
             let epoch = self.processes[&member(name)].epoch;
-            self.send(name, epoch, Some(wish).filter(|_| epoch == MemberEpoch::JOIN)).unwrap();
+            self.send(name, epoch, (epoch == MemberEpoch::JOIN).then_some(wish)).unwrap();
         }
     }
 }
@@ -405,7 +406,7 @@ impl Driver {
 enum Step {
     Join(u8),
     Beat(u8),
-    LostAnswer(u8),
+    LostResponse(u8),
     Leave(u8),
     Expire(u8),
     Assign,
@@ -417,7 +418,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         2 => who.clone().prop_map(Step::Join),
         8 => who.clone().prop_map(Step::Beat),
-        2 => who.clone().prop_map(Step::LostAnswer),
+        2 => who.clone().prop_map(Step::LostResponse),
         1 => who.clone().prop_map(Step::Leave),
         1 => who.prop_map(Step::Expire),
         4 => Just(Step::Assign),
@@ -437,12 +438,12 @@ proptest! {
                     group.processes.entry(member(&name)).or_default();
                     group.join(&name).unwrap();
                 }
-                Step::Beat(n) | Step::LostAnswer(n) => {
+                Step::Beat(n) | Step::LostResponse(n) => {
                     let name = format!("m{n}");
                     let Some(before) = group.processes.get(&member(&name)).cloned() else { continue };
                     group.beat(&name).unwrap();
-                    if matches!(step, Step::LostAnswer(_)) {
-                        // The member did not receive the answer. It continues with its previous partitions,
+                    if matches!(step, Step::LostResponse(_)) {
+                        // The member did not receive the response. It continues with its previous partitions,
                         // without those that it must give back anyway.
                         let now = group.processes[&member(&name)].has.clone();
                         let has: BTreeSet<TopicIdPartition> = before.has.intersection(&now).copied().collect();
@@ -477,4 +478,11 @@ proptest! {
         let sizes: Vec<usize> = group.processes.values().map(|process| process.has.len()).collect();
         prop_assert!(sizes.iter().max().unwrap() - sizes.iter().min().unwrap() <= 1);
     }
+}
+
+#[test]
+fn readers_of_groups_skip_lease_markers() {
+    use thalweg_types::shard::{LEASE_MARKER, RecordError, lease_marker};
+    let (key, value) = lease_marker(thalweg_types::LeaseEpoch(3), thalweg_types::CoordinatorId(7));
+    assert_eq!(GroupRecord::decode(&key, Some(&value)), Err(RecordError::UnknownKind(LEASE_MARKER)));
 }

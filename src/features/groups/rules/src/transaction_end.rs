@@ -5,11 +5,11 @@
 //! The record stays for a day, so that late requests of the ended transaction are refused. The key consists
 //! of the kind and the producer id, so that compaction keeps the last record of each producer.
 
-use super::bytes::Reader;
-use super::records::{RecordError, pack, unpack};
-use crate::transaction::{EndMarker, Outcome};
-use crate::{ProducerEpoch, ProducerId, Timestamp};
 use serde::{Deserialize, Serialize};
+use thalweg_types::shard::bytes::Reader;
+use thalweg_types::shard::{RecordError, pack, unpack};
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{ProducerEpoch, ProducerId, Timestamp};
 
 /// The kind in the key.
 pub const TRANSACTION_END: i16 = 111;
@@ -84,7 +84,7 @@ pub fn decode_transaction_end(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::GroupRecord;
+    use crate::GroupRecord;
 
     #[test]
     fn a_transaction_end_decodes_to_the_same_value_and_other_readers_skip_it() {

@@ -4,18 +4,19 @@
 //! offsets, and the same caller has no later commit under way. Deletions may not be repeated: the group may
 //! have been created again, and the call was meant for the old one.
 
-use crate::{Groups, epochs};
+use crate::Groups;
+use crate::commit_check::{self, Origin};
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::transaction::Transaction;
-use thalweg_coordination::ids::Ids;
-use thalweg_coordination::{Answer, CallOutcome, Repeat, Subject, unexpected_reply};
-use thalweg_core::ErrorCode;
-use thalweg_core::group::GroupId;
+use thalweg_coordinator_client::ids::Ids;
+use thalweg_coordinator_client::{Answer, CallOutcome, Repeat, Subject, unexpected_reply};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::ErrorCode;
+use thalweg_types::group::GroupId;
 
 /// Makes a call that may be repeated.
 async fn ask(groups: &Groups, caller: &Caller, group: &GroupId, call: Call) -> Result<Answer, ApiError> {
@@ -50,16 +51,20 @@ pub async fn leave(
     if may_have_run && is_gone { Ok(()) } else { Err(error) }
 }
 
-/// Commits offsets, each with a leader epoch.
+/// Commits offsets, each with a leader epoch. Offsets beyond the end of their log fail with `OFFSET_OUT_OF_RANGE`.
 pub async fn commit(
     groups: &Groups,
     caller: &Caller,
     group: &GroupId,
     mut request: v1::CommitOffsetsRequest,
+    origin: Origin,
 ) -> Result<v1::CommitOffsetsResponse, ApiError> {
-    epochs::add_missing(groups, caller, &mut request.offsets).await;
+    let refused = commit_check::prepare(groups, caller, &mut request.offsets, origin).await;
+    if request.offsets.is_empty() && !refused.is_empty() {
+        return Ok(refused.add_to(v1::CommitOffsetsResponse::default()));
+    }
     match ask(groups, caller, group, Call::CommitOffsets(request)).await? {
-        (Reply::CommitOffsets(answer), _) => Ok(answer),
+        (Reply::CommitOffsets(answer), _) => Ok(refused.add_to(answer)),
         _ => Err(unexpected_reply()),
     }
 }
@@ -75,7 +80,7 @@ pub async fn restore(
     let v1::CommitOffsetsRequest { group_id, offsets, .. } = request;
     let mirrored = mirrored.into();
     let is_queue = kind == v1::GroupKind::Queue;
-    let group = Ids::stored(&groups.context).group(&group_id, "group_id")?;
+    let group = Ids::STORED.group(&group_id, "group_id")?;
     let metadata_version = groups.context.metadata.image().version().get();
     let call = Call::RestoreOffsets(internal::RestoreOffsets {
         group_id,
@@ -99,8 +104,12 @@ pub async fn commit_in_transaction(
     transaction: &Transaction,
     joined: Option<&internal::JoinTransactionReply>,
     mut request: v1::CommitOffsetsRequest,
+    origin: Origin,
 ) -> Result<v1::CommitOffsetsResponse, ApiError> {
-    epochs::add_missing(groups, caller, &mut request.offsets).await;
+    let refused = commit_check::prepare(groups, caller, &mut request.offsets, origin).await;
+    if request.offsets.is_empty() && !refused.is_empty() {
+        return Ok(refused.add_to(v1::CommitOffsetsResponse::default()));
+    }
     let call = Call::CommitTransactionOffsets(internal::CommitTransactionOffsets {
         producer_id: transaction.producer_id.get(),
         producer_epoch: transaction.producer_epoch.get().into(),
@@ -109,7 +118,7 @@ pub async fn commit_in_transaction(
         began_after: joined.and_then(|joined| joined.began_after),
     });
     match ask(groups, caller, group, call).await? {
-        (Reply::CommitTransactionOffsets(answer), _) => Ok(answer),
+        (Reply::CommitTransactionOffsets(answer), _) => Ok(refused.add_to(answer)),
         _ => Err(unexpected_reply()),
     }
 }

@@ -4,20 +4,20 @@ use crate::Groups;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use thalweg_cluster_logs::caller::Access;
-use thalweg_coordination::ids::{Ids, client_id};
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::group::ids::MAX_ID_LEN;
-use thalweg_core::group::timeouts::{DEFAULT_REBALANCE_TIMEOUT, REBALANCE_TIMEOUTS, SESSION_TIMEOUTS};
-use thalweg_core::group::{Assignor, GroupId, Subscription};
-use thalweg_core::{ErrorCode, TopicId, TopicName};
+use thalweg_coordinator_client::ids::{Ids, client_id};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::group::ids::MAX_ID_LEN;
+use thalweg_types::group::timeouts::{DEFAULT_REBALANCE_TIMEOUT, REBALANCE_TIMEOUTS, SESSION_TIMEOUTS};
+use thalweg_types::group::{Assignor, GroupId, Subscription};
+use thalweg_types::{ErrorCode, TopicId, TopicName};
 
 /// The most topics that one member may name.
-pub const MAX_TOPICS: usize = thalweg_core::group::heartbeat::MAX_TOPICS;
+pub const MAX_TOPICS: usize = thalweg_group_rules::heartbeat::MAX_TOPICS;
 /// The most bytes that the names of those topics may have together.
-pub const MAX_SUBSCRIPTION_BYTES: usize = thalweg_core::group::heartbeat::MAX_SUBSCRIPTION_BYTES;
+pub const MAX_SUBSCRIPTION_BYTES: usize = thalweg_group_rules::heartbeat::MAX_SUBSCRIPTION_BYTES;
 /// The most bytes of a topic pattern.
-pub const MAX_PATTERN: usize = thalweg_core::group::heartbeat::MAX_PATTERN;
+pub const MAX_PATTERN: usize = thalweg_group_rules::heartbeat::MAX_PATTERN;
 /// The most partitions that one call may name.
 pub const MAX_PARTITIONS: usize = 10_000;
 /// The most partitions that one member may report as its own.

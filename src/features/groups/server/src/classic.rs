@@ -2,17 +2,15 @@
 
 use crate::Groups;
 use thalweg_cluster_logs::caller::{Access, COORDINATOR_WAIT, Caller};
-use thalweg_coordination::ids::Ids;
-use thalweg_coordination::{Repeat, Subject, unexpected_reply};
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::metadata::features::KAFKA_LEVEL;
+use thalweg_coordinator_client::ids::Ids;
+use thalweg_coordinator_client::{Repeat, Subject, unexpected_reply};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::classic_call::Step;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::{ClassicCall, ClassicReply};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::access::{Operation, Resource};
 
 /// Takes one step. Every step can be repeated. Keep the charge as long as the answer.
 pub async fn step(
@@ -20,13 +18,8 @@ pub async fn step(
     caller: &Caller,
     request: ClassicCall,
 ) -> Result<(ClassicReply, Charge), ApiError> {
-    let group = Ids::of(&groups.context, caller).group(&request.group_id, "group_id")?;
-    if groups.context.metadata.image().feature_level() < KAFKA_LEVEL {
-        let message =
-            format!("classic groups need feature level {KAFKA_LEVEL}: thalweg cluster features upgrade");
-        return Err(ApiError::new(ErrorCode::IncompatibleFeatureLevel, message));
-    }
-    Ids::of(&groups.context, caller).instance(&request.instance_id, "instance_id")?;
+    let group = Ids::of(caller).group(&request.group_id, "group_id")?;
+    Ids::of(caller).instance(&request.instance_id, "instance_id")?;
     let mut caller = caller.clone().with_timeout(COORDINATOR_WAIT);
     // Whoever may delete the group may remove the members of others.
     if matches!(request.step, Some(Step::Leave(_)))

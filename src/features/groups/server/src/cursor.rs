@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The leader epochs and the number are encoded as topics without partitions, with four leader epochs in
-//! each. Older brokers skip these entries, or use only the last one, which is the number.
+//! each. The last such entry is the number.
 //!
 //! A client gains nothing by changing its cursor: the coordinator checks epochs and commits as for any other
 //! client. The checksum detects damage, and the cursor of another member.
@@ -17,17 +17,15 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thalweg_cluster_logs::api::millis;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::ids::MAX_ID_LEN;
-use thalweg_core::group::{Attempt, MemberEpoch};
-use thalweg_core::{PartitionId, Timestamp, TopicId, crc32c};
+use thalweg_group_rules::Attempt;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::group::MemberEpoch;
+use thalweg_types::group::ids::MAX_ID_LEN;
+use thalweg_types::{PartitionId, Timestamp, TopicId, TopicIdPartition, crc32c};
 
 /// The most bytes of a cursor.
 const MAX_BYTES: usize = 4 << 20;
 const VERSION: u8 = 2;
-/// The version without `heard_step`. Older brokers write it, so polls bring it during a rolling upgrade.
-const VERSION_WITHOUT_STEP: u8 = 1;
 /// The value for "no step". The coordinator counts steps from 0, by one.
 const NO_STEP: u64 = u64::MAX;
 /// The bytes of the version and the checksum.
@@ -180,19 +178,18 @@ impl Cursor {
             return Err(wrong("it is too long"));
         }
         let mut rest = bytes.clone();
-        let version = rest.try_get_u8().ok();
-        if version != Some(VERSION) && version != Some(VERSION_WITHOUT_STEP) {
+        if rest.try_get_u8().ok() != Some(VERSION) {
             return Err(wrong("its version is unknown; join again"));
         }
         let expected = rest.try_get_u32().map_err(|_| wrong("it is cut off"))?;
         if checksum(group, member, &rest) != expected {
             return Err(wrong("it is another member's, or damaged"));
         }
-        parse(rest, version != Some(VERSION_WITHOUT_STEP)).ok_or_else(|| wrong("it is malformed"))
+        parse(rest).ok_or_else(|| wrong("it is malformed"))
     }
 }
 
-fn parse(mut rest: Bytes, has_step: bool) -> Option<Cursor> {
+fn parse(mut rest: Bytes) -> Option<Cursor> {
     let rest = &mut rest;
     let epoch = MemberEpoch(rest.try_get_i32().ok()?);
     let session = Duration::from_millis(rest.try_get_u32().ok()?.into());
@@ -207,8 +204,7 @@ fn parse(mut rest: Bytes, has_step: bool) -> Option<Cursor> {
         return None;
     }
     let instance = String::from_utf8(rest.split_to(length).to_vec()).ok()?;
-    let heard_step = if has_step { Some(rest.try_get_u64().ok()?) } else { None };
-    let heard_step = heard_step.filter(|step| *step != NO_STEP);
+    let heard_step = Some(rest.try_get_u64().ok()?).filter(|step| *step != NO_STEP);
     // The entries without partitions: the leader epochs, and last the number.
     let mut extra = Vec::new();
     let mut partitions = BTreeMap::new();
@@ -236,8 +232,8 @@ fn parse(mut rest: Bytes, has_step: bool) -> Option<Cursor> {
         Attempt { life: raw.get_u64(), number: raw.get_u64() }
     });
     let epochs = extra.iter().flatten().copied().collect::<Vec<u8>>();
-    for (state, mut epoch) in partitions.values_mut().zip(epochs.chunks_exact(4)) {
-        state.leader_epoch = epoch.get_i32().max(-1);
+    for (state, epoch) in partitions.values_mut().zip(epochs.as_chunks().0) {
+        state.leader_epoch = i32::from_be_bytes(*epoch).max(-1);
     }
     let auto_commit = Some(auto_commit).filter(|every| !every.is_zero());
     (epoch > MemberEpoch::JOIN).then_some(Cursor {
@@ -310,21 +306,6 @@ mod tests {
         }
         assert!(Cursor::decode(&Bytes::new(), "g", "m").is_err());
         assert!(Cursor::decode(&vec![1; MAX_BYTES + 1].into(), "g", "m").is_err());
-    }
-
-    #[test]
-    fn a_cursor_of_an_older_broker_is_read() {
-        let mut cursor = Cursor { heard_step: None, number: None, ..cursor(&[(1, 0, 10), (2, 5, -1)]) };
-        cursor.partitions.values_mut().for_each(|state| state.leader_epoch = -1);
-        let bytes = cursor.encode("g", "m");
-        assert_eq!(Cursor::decode(&bytes, "g", "m").unwrap(), cursor);
-        let mut former = vec![VERSION_WITHOUT_STEP];
-        let at = bytes.len() - 2 * (16 + 4 + PARTITION_BYTES) - 8;
-        assert_eq!(bytes[at..at + 8], NO_STEP.to_be_bytes());
-        let rest: Vec<u8> = [&bytes[HEAD..at], &bytes[at + 8..]].concat();
-        former.extend(checksum("g", "m", &rest).to_be_bytes());
-        former.extend(rest);
-        assert_eq!(Cursor::decode(&former.into(), "g", "m").unwrap(), cursor);
     }
 
     proptest! {

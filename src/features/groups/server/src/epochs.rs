@@ -1,51 +1,36 @@
 //! Infers the leader epochs of offsets that are committed without one, and applies them for Kafka's clients. See
 //! [`OffsetEpoch`].
 
+use crate::log_ends::{self, LOOKUP_TIMEOUT};
 use crate::{Groups, call, check};
 use std::collections::HashMap;
 use std::time::Duration;
 use thalweg_cluster_logs::Logs;
 use thalweg_cluster_logs::caller::{Caller, Protocol};
 use thalweg_cluster_logs::logs::{
-    Deadlines, FoundOffset, Isolation, OffsetQuery, OffsetsRequest, PartitionRef, ReadPosition, ReadRequest,
-    ReadSource,
+    FoundOffset, Isolation, PartitionRef, ReadPosition, ReadRequest, ReadSource,
 };
-use thalweg_core::group::{GroupId, OffsetEpoch, latest_record_epoch};
-use thalweg_core::{LeaderEpoch, Offset, PartitionId};
+use thalweg_group_rules::{OffsetEpoch, latest_record_epoch};
 use thalweg_proto::{ApiError, Detail, v1};
-use tokio::time::{Instant, timeout, timeout_at};
+use thalweg_types::group::GroupId;
+use thalweg_types::{LeaderEpoch, Offset, PartitionId};
+use tokio::time::{Instant, timeout};
 
-/// How long a call about offsets waits for the leaders of their partitions, or for the controllers. The call must
-/// succeed without them.
-const LOOKUP_TIMEOUT: Duration = Duration::from_millis(250);
-
-/// Gives an epoch to each offset of a commit that has none. Costs nothing if all have one.
+/// Gives an epoch to each of these offsets that has none. Each comes with the end of its log, if the leader has
+/// answered.
 ///
-/// The partitions' leaders are asked, because this broker's metadata can be older than the records that the client
-/// has read. If neither a leader nor a controller answers, the coordinator adds the epoch later.
-pub async fn add_missing(groups: &Groups, caller: &Caller, offsets: &mut [v1::OffsetToCommit]) {
-    let (mut missing, mut partitions) = (Vec::new(), Vec::new());
-    for offset in offsets {
-        offset.leader_epoch = offset.leader_epoch.filter(|epoch| *epoch >= 0);
-        if offset.leader_epoch.is_none()
-            && offset.offset >= 0
-            && known_epoch(groups, &offset.topic, offset.partition).is_some()
-            && let Ok(partition) =
-                PartitionRef::from_fields(&offset.topic, &offset.topic_id, offset.partition)
-        {
-            missing.push(offset);
-            partitions.push(partition);
-        }
-    }
-    if missing.is_empty() {
-        return;
-    }
-    let mut ends = log_ends(groups, partitions).await.into_iter();
+/// The leader's epoch counts, because this broker's metadata can be older than the records that the client has read.
+/// If neither a leader nor a controller answers, the coordinator adds the epoch later.
+pub async fn add_missing(
+    groups: &Groups,
+    caller: &Caller,
+    offsets: Vec<(&mut v1::OffsetToCommit, Option<FoundOffset>)>,
+) {
     let mut unanswered = Vec::new();
-    for offset in missing {
-        match ends.next() {
-            Some(Ok(end)) => set_inferred(offset, infer(Offset(offset.offset), end, caller.protocol)),
-            _ => unanswered.push(offset),
+    for (offset, end) in offsets.into_iter().filter(|(offset, _)| offset.leader_epoch.is_none()) {
+        match end {
+            Some(end) => set_inferred(offset, infer(Offset(offset.offset), end, caller.protocol)),
+            None => unanswered.push(offset),
         }
     }
     if unanswered.is_empty()
@@ -66,23 +51,12 @@ pub fn known_epoch(groups: &Groups, topic: &str, partition: i32) -> Option<Leade
     latest_record_epoch(image.topic(topic)?, PartitionId(partition))
 }
 
-/// The ends of the logs, in order. Empty if the lookup fails as a whole.
-async fn log_ends(groups: &Groups, partitions: Vec<PartitionRef>) -> Vec<Result<FoundOffset, ApiError>> {
-    let now = Instant::now();
-    let deadlines = Deadlines { find_leaders: now, respond: now + LOOKUP_TIMEOUT };
-    let isolation = Isolation::ReadUncommitted;
-    let request = OffsetsRequest { partitions, query: OffsetQuery::Latest, isolation, deadlines };
-    // The deadlines do not limit a lookup at this broker itself.
-    let found = timeout_at(deadlines.respond, groups.logs.offsets(request)).await;
-    found.ok().and_then(Result::ok).unwrap_or_default()
-}
-
 /// The epoch for an offset in a log with this end.
 ///
 /// An offset beyond the end cannot have been read from the present leader. It belongs to an earlier epoch, whose
 /// records are lost. Kafka's clients may commit any offset, and expect to get it back.
 fn infer(offset: Offset, end: FoundOffset, protocol: Protocol) -> LeaderEpoch {
-    let is_lost = protocol != Protocol::Kafka && end.offset.is_some_and(|end| offset > end);
+    let is_lost = protocol != Protocol::Kafka && log_ends::check(offset, &end).is_err();
     LeaderEpoch((end.leader_epoch.get() - i32::from(is_lost)).max(0))
 }
 
@@ -114,14 +88,8 @@ pub async fn rewind_diverged(
     let request = v1::FetchOffsetsRequest { group_id: group.to_string(), ..Default::default() };
     let (stored, _charge) = call::fetch_offsets(groups, &broker, group, request).await?;
     let position = |one: v1::CommittedOffset| {
-        let last_epoch = one.leader_epoch.map(LeaderEpoch).filter(|epoch| *epoch < current(&one))?;
         let is_unchanged = doubtful.get(&(one.topic.clone(), one.partition))?.offset == one.offset;
-        is_unchanged.then(|| ReadPosition {
-            partition: PartitionRef::named(one.topic, PartitionId(one.partition)),
-            offset: Offset(one.offset),
-            last_epoch: Some(last_epoch),
-            max_bytes: Some(1),
-        })
+        if is_unchanged { in_earlier_epoch(groups, &one) } else { None }
     };
     let positions = Vec::from_iter(stored.offsets.into_iter().filter_map(position));
     for part in positions.chunks(check::MAX_PARTITIONS) {
@@ -134,18 +102,60 @@ pub async fn rewind_diverged(
     Ok(())
 }
 
-/// The partitions in which other records have replaced lost ones before the position, each with the first of them.
-/// Omits partitions whose leader does not answer.
-async fn find_replaced(groups: &Groups, partitions: Vec<ReadPosition>) -> Vec<((String, i32), Offset)> {
-    let request = ReadRequest {
+/// The offsets at which a group really continues, for those of its stored offsets whose records an unclean election
+/// has removed. A partition has an error if its leader cannot tell.
+pub async fn find_diverged(
+    groups: &Groups,
+    stored: &[v1::CommittedOffset],
+    until: Instant,
+) -> Result<HashMap<(String, i32), Result<Offset, ApiError>>, ApiError> {
+    let positions = Vec::from_iter(stored.iter().filter_map(|one| in_earlier_epoch(groups, one)));
+    let mut diverged = HashMap::new();
+    for part in positions.chunks(check::MAX_PARTITIONS) {
+        for read in groups.logs.read(probe(part.to_vec(), until)).await?.partitions {
+            let Err(error) = read.result else { continue };
+            let offset = match error.detail {
+                Some(Detail::OffsetRange { parted_at: Some(parted_at), .. }) => Ok(parted_at),
+                // Retention has deleted the records before the offset.
+                Some(Detail::OffsetRange { .. }) => continue,
+                _ => Err(error),
+            };
+            diverged.insert((read.topic, read.index.get()), offset);
+        }
+    }
+    Ok(diverged)
+}
+
+/// The position of a stored offset, if its partition has had another leader since.
+fn in_earlier_epoch(groups: &Groups, stored: &v1::CommittedOffset) -> Option<ReadPosition> {
+    let last_epoch = LeaderEpoch(stored.leader_epoch?);
+    let is_earlier = last_epoch < known_epoch(groups, &stored.topic, stored.partition)?;
+    is_earlier.then(|| ReadPosition {
+        partition: PartitionRef::named(&stored.topic, PartitionId(stored.partition)),
+        offset: Offset(stored.offset),
+        last_epoch: Some(last_epoch),
+        max_bytes: Some(1),
+    })
+}
+
+/// A read that only lets the leaders check these positions.
+fn probe(partitions: Vec<ReadPosition>, until: Instant) -> ReadRequest {
+    ReadRequest {
         partitions,
         isolation: Isolation::ReadUncommitted,
         source: ReadSource::Leader,
+        with_redriven_jobs: false,
         min_bytes: 0,
         max_bytes: 1,
         max_wait: Duration::ZERO,
-        deadline: Some(Instant::now() + LOOKUP_TIMEOUT),
-    };
+        deadline: Some(until),
+    }
+}
+
+/// The partitions in which other records have replaced lost ones before the position, each with the first of them.
+/// Omits partitions whose leader does not answer.
+async fn find_replaced(groups: &Groups, partitions: Vec<ReadPosition>) -> Vec<((String, i32), Offset)> {
+    let request = probe(partitions, Instant::now() + LOOKUP_TIMEOUT);
     let reads = groups.logs.read(request).await.map(|response| response.partitions).unwrap_or_default();
     let replaced = reads.into_iter().filter_map(|read| match read.result.err()?.detail? {
         Detail::OffsetRange { parted_at: Some(parted_at), high_watermark, .. }
@@ -165,8 +175,12 @@ mod tests {
     #[test]
     fn an_offset_beyond_the_end_belongs_to_an_earlier_epoch() {
         let epoch_of = |offset, epoch, protocol| {
-            let end =
-                FoundOffset { offset: Some(Offset(10)), log_start: None, leader_epoch: LeaderEpoch(epoch) };
+            let end = FoundOffset {
+                offset: Some(Offset(10)),
+                acknowledged_end: None,
+                log_start: None,
+                leader_epoch: LeaderEpoch(epoch),
+            };
             infer(Offset(offset), end, protocol).get()
         };
         assert_eq!([0, 10, 11].map(|offset| epoch_of(offset, 3, Protocol::Grpc)), [3, 3, 2]);

@@ -2,14 +2,13 @@
 
 use crate::member_streams::MemberStreams;
 use crate::watches::Watches;
-use crate::{call, classic, in_transaction, list, member, options, poll, reset, subscribe};
+use crate::{call, classic, filter, in_transaction, list, member, options, poll, reset, subscribe};
 use std::sync::Arc;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::hooks::TransactionHook;
 use thalweg_cluster_logs::stream::MessageStream;
 use thalweg_cluster_logs::{BrokerContext, CallFuture, ClusterLogs, LocalBroker};
-use thalweg_coordination::Coordinators;
-use thalweg_partition::Engine;
+use thalweg_coordinator_client::Coordinators;
 use thalweg_proto::internal::v1::MirroredOffsets;
 use thalweg_proto::internal::v1::{ClassicCall, ClassicReply};
 use thalweg_proto::v1;
@@ -22,7 +21,6 @@ use thalweg_runtime::byte_budget::Charge;
 pub struct Groups {
     pub(crate) context: BrokerContext,
     pub(crate) local: Arc<LocalBroker>,
-    pub(crate) engine: Arc<Engine>,
     pub(crate) logs: Arc<ClusterLogs>,
     pub(crate) coordinators: Arc<dyn Coordinators>,
     pub(crate) transactions: Arc<dyn TransactionHook>,
@@ -42,8 +40,7 @@ impl Groups {
     ) -> Groups {
         let watches = Watches::new(Arc::clone(&logs), Arc::clone(&local.session_memory));
         Groups {
-            context: local.context(),
-            engine: Arc::clone(&local.engine),
+            context: local.context.clone(),
             local,
             logs,
             coordinators,
@@ -170,6 +167,15 @@ impl Groups {
         request: v1::ResetOffsetsRequest,
     ) -> CallFuture<'a, (v1::ResetOffsetsResponse, Charge)> {
         Box::pin(reset::reset(self, caller, request))
+    }
+
+    /// Serves ConfigureGroup.
+    pub fn configure_group<'a>(
+        &'a self,
+        caller: &'a Caller,
+        request: v1::ConfigureGroupRequest,
+    ) -> CallFuture<'a, (v1::ConfigureGroupResponse, Charge)> {
+        Box::pin(filter::configure(self, caller, request))
     }
 
     /// Serves AddOffsets.

@@ -9,7 +9,7 @@ use crate::member::{CommitKind, commit};
 use thalweg_cluster_logs::api::DEFAULT_TIMEOUT;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::transaction::Transaction;
-use thalweg_coordination::ids::Ids;
+use thalweg_coordinator_client::ids::Ids;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
 
@@ -44,7 +44,7 @@ pub async fn add_in_shared_epoch(
     let offsets = request.commit.unwrap_or_default();
     let kind = CommitKind::InSharedEpoch { transaction: &transaction, only_verifies };
     if offsets.offsets.is_empty() {
-        let group = Ids::of(&groups.context, caller).group(&offsets.group_id, "group_id")?;
+        let group = Ids::of(caller).group(&offsets.group_id, "group_id")?;
         kind.begin(groups, caller, &group).await?;
         return Ok((v1::AddOffsetsResponse::default(), groups.context.answers.charge(0)));
     }

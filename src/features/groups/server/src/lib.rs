@@ -12,11 +12,14 @@
 mod call;
 mod check;
 mod classic;
+mod commit_check;
 mod cursor;
 mod epochs;
+mod filter;
 mod groups;
 mod in_transaction;
 mod list;
+mod log_ends;
 mod member;
 mod member_streams;
 mod options;

@@ -3,16 +3,17 @@
 use super::{call, check};
 use crate::Groups;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_coordination::for_each::for_each;
-use thalweg_coordination::ids::Ids;
-use thalweg_coordination::{ShardReplies, answer_budget, unexpected_reply};
-use thalweg_core::access::{Operation, Resource, Verdict};
-use thalweg_core::group::OFFSETS_TOPIC;
+use thalweg_cluster_logs::logs::deleted_topics;
+use thalweg_coordinator_client::for_each::for_each;
+use thalweg_coordinator_client::ids::Ids;
+use thalweg_coordinator_client::{ShardReplies, answer_budget, unexpected_reply};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::access::{Operation, Resource, Verdict};
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
 use tonic_prost::prost::Message;
 
 /// The most states that a ListGroups may name.
@@ -55,9 +56,7 @@ pub async fn list(
     }
     let wanted = request.id_contains.to_lowercase();
     groups.retain(|group: &v1::ListedGroup| {
-        // An older coordinator lists consumer groups, whatever is wanted.
-        request.wants(group.kind())
-            && group.group_id > request.page_token
+        group.group_id > request.page_token
             && (wanted.is_empty() || group.group_id.to_lowercase().contains(&wanted))
             && caller.access.may(Operation::Describe, Resource::group(&group.group_id))
     });
@@ -80,8 +79,11 @@ pub async fn describe(
     request: v1::DescribeGroupsRequest,
 ) -> Result<(v1::DescribeGroupsResponse, Charge), ApiError> {
     let described = for_each_group(groups, request.group_ids, |id| async move {
-        let group_id = Ids::stored(&groups.context).group(&id, "group_ids")?;
-        let (group, charge) = call::describe(groups, caller, &group_id).await?;
+        let group_id = Ids::STORED.group(&id, "group_ids")?;
+        let (mut group, charge) = call::describe(groups, caller, &group_id).await?;
+        let deleted =
+            deleted_topics(&*groups.logs, group.partitions.iter().map(|one| &one.topic).collect()).await;
+        group.partitions.retain(|one| !deleted.contains(&one.topic));
         Ok((v1::GroupResult { group_id: id, group: Some(group), error: None }, charge))
     });
     let (groups, charge) = described.await?;
@@ -96,7 +98,7 @@ pub async fn delete(
     request: v1::DeleteGroupsRequest,
 ) -> Result<(v1::DeleteGroupsResponse, Charge), ApiError> {
     let deleted = for_each_group(groups, request.group_ids, |id| async move {
-        let group_id = Ids::stored(&groups.context).group(&id, "group_ids")?;
+        let group_id = Ids::STORED.group(&id, "group_ids")?;
         call::delete(groups, caller, &group_id).await?;
         Ok((v1::GroupResult { group_id: id, group: None, error: None }, groups.context.answers.charge(0)))
     });
@@ -125,7 +127,7 @@ pub async fn delete_offsets(
     caller: &Caller,
     mut request: v1::DeleteOffsetsRequest,
 ) -> Result<(v1::DeleteOffsetsResponse, Charge), ApiError> {
-    let group = Ids::stored(&groups.context).group(&request.group_id, "group_id")?;
+    let group = Ids::STORED.group(&request.group_id, "group_id")?;
     if request.topics.is_empty() {
         return Err(ApiError::invalid("topics", "name at least one topic"));
     }

@@ -3,19 +3,20 @@
 
 use super::{call, check, cursor, epochs};
 use crate::Groups;
+use crate::commit_check::Origin;
 use std::time::Duration;
 use thalweg_cluster_logs::caller::{Caller, Protocol};
 use thalweg_cluster_logs::hooks::JoinMode;
 use thalweg_cluster_logs::transaction::Transaction;
-use thalweg_coordination::ids::Ids;
-use thalweg_coordination::{Subject, answer_budget};
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::group::{GroupId, MemberEpoch};
-use thalweg_core::metadata::OffsetsWait;
+use thalweg_coordinator_client::ids::Ids;
+use thalweg_coordinator_client::{Subject, answer_budget};
+use thalweg_metadata::OffsetsWait;
 use thalweg_proto::internal::v1::JoinTransactionReply;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::group::{GroupId, MemberEpoch};
 use tokio::time::Instant;
 use tonic_prost::prost::Message;
 
@@ -28,7 +29,7 @@ pub async fn heartbeat(
     caller: &Caller,
     mut request: v1::HeartbeatRequest,
 ) -> Result<v1::HeartbeatResponse, ApiError> {
-    let group = check::heartbeat(&request, Ids::of(&groups.context, caller))?;
+    let group = check::heartbeat(&request, Ids::of(caller))?;
     if request.member_epoch < MemberEpoch::JOIN.0 {
         call::leave(groups, caller, &group, request.clone()).await?;
         return Ok(v1::HeartbeatResponse { member_epoch: request.member_epoch, ..Default::default() });
@@ -49,9 +50,9 @@ pub async fn leave(
     caller: &Caller,
     request: v1::LeaveRequest,
 ) -> Result<v1::LeaveResponse, ApiError> {
-    let group = Ids::of(&groups.context, caller).group(&request.group_id, "group_id")?;
-    Ids::of(&groups.context, caller).member(&request.member_id, "member_id")?;
-    let instance = Ids::of(&groups.context, caller).instance(&request.instance_id, "instance_id")?;
+    let group = Ids::of(caller).group(&request.group_id, "group_id")?;
+    Ids::of(caller).member(&request.member_id, "member_id")?;
+    let instance = Ids::of(caller).instance(&request.instance_id, "instance_id")?;
     if request.for_now && instance.is_none() {
         return Err(ApiError::invalid("for_now", "only a static member can come back; name its instance_id"));
     }
@@ -120,11 +121,12 @@ impl CommitKind<'_> {
         group: &GroupId,
         joined: Option<&JoinTransactionReply>,
         request: v1::CommitOffsetsRequest,
+        origin: Origin,
     ) -> Result<v1::CommitOffsetsResponse, ApiError> {
         match self {
-            CommitKind::AtOnce => call::commit(groups, caller, group, request).await,
+            CommitKind::AtOnce => call::commit(groups, caller, group, request, origin).await,
             CommitKind::InTransaction(transaction) | CommitKind::InSharedEpoch { transaction, .. } => {
-                call::commit_in_transaction(groups, caller, group, transaction, joined, request).await
+                call::commit_in_transaction(groups, caller, group, transaction, joined, request, origin).await
             }
         }
     }
@@ -147,10 +149,10 @@ pub async fn commit(
     mut request: v1::CommitOffsetsRequest,
     kind: CommitKind<'_>,
 ) -> Result<(v1::CommitOffsetsResponse, Charge), ApiError> {
-    let group = Ids::of(&groups.context, caller).group(&request.group_id, "group_id")?;
-    Ids::of(&groups.context, caller).instance(&request.instance_id, "instance_id")?;
+    let group = Ids::of(caller).group(&request.group_id, "group_id")?;
+    Ids::of(caller).instance(&request.instance_id, "instance_id")?;
     if !request.member_id.is_empty() {
-        Ids::of(&groups.context, caller).member(&request.member_id, "member_id")?;
+        Ids::of(caller).member(&request.member_id, "member_id")?;
     }
     if !request.cursor.is_empty() {
         return commit_cursor(groups, caller, request, kind).await;
@@ -162,7 +164,7 @@ pub async fn commit(
     }
     let mut charge = answer_budget::charge_commit_results(&groups.context.answers, request.offsets.len());
     let joined = kind.begin(groups, caller, &group).await?;
-    let answer = kind.commit(groups, caller, &group, joined.as_ref(), request).await?;
+    let answer = kind.commit(groups, caller, &group, joined.as_ref(), request, Origin::Client).await?;
     charge.grow(answer.encoded_len());
     match answer.results.as_slice() {
         [only] if is_single => match &only.error {
@@ -197,7 +199,7 @@ async fn commit_cursor(
     if !request.offsets.is_empty() {
         return Err(ApiError::invalid("offsets", "commit either offsets or a cursor, not both"));
     }
-    let group = Ids::of(&groups.context, caller).group(&request.group_id, "group_id")?;
+    let group = Ids::of(caller).group(&request.group_id, "group_id")?;
     let cursor = cursor::Cursor::decode(&request.cursor, &request.group_id, &request.member_id)?;
     let mut charge = answer_budget::charge_commit_results(&groups.context.answers, cursor.partitions.len());
     // Commit all offsets of the cursor, in the order of topic and partition, even those that the cursor has
@@ -232,7 +234,7 @@ async fn commit_cursor(
             commit_number: cursor.number.map(|number| number.number),
             ..Default::default()
         };
-        let answer = kind.commit(groups, caller, &group, joined.as_ref(), request).await?;
+        let answer = kind.commit(groups, caller, &group, joined.as_ref(), request, Origin::Reads).await?;
         for ((at, _), result) in part.iter().zip(answer.results) {
             results[*at].error = result.error;
         }
@@ -248,9 +250,9 @@ pub async fn fetch_offsets(
     caller: &Caller,
     mut request: v1::FetchOffsetsRequest,
 ) -> Result<(v1::FetchOffsetsResponse, Charge), ApiError> {
-    let group = Ids::stored(&groups.context).group(&request.group_id, "group_id")?;
+    let group = Ids::STORED.group(&request.group_id, "group_id")?;
     if !request.member_id.is_empty() {
-        Ids::of(&groups.context, caller).member(&request.member_id, "member_id")?;
+        Ids::of(caller).member(&request.member_id, "member_id")?;
     }
     request.topics = check::topics(groups, &caller.access, request.topics, "topics")?;
     // A client that chooses its partitions can learn of a restored topic before its coordinator does.

@@ -4,8 +4,8 @@
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
-use thalweg_core::access::Principal;
-use thalweg_core::group::{GroupId, MemberId};
+use thalweg_types::access::Principal;
+use thalweg_types::group::{GroupId, MemberId};
 use tokio::sync::oneshot;
 
 /// With the caller, so that nobody ends the stream of another principal's member.

@@ -5,9 +5,9 @@ use crate::Groups;
 use std::time::Duration;
 use thalweg_cluster_logs::api::{Format, millis};
 use thalweg_cluster_logs::logs::{Isolation, OffsetQuery};
-use thalweg_coordination::ids::{Ids, client_id};
-use thalweg_core::group::{GroupId, InstanceId, MemberEpoch, MemberId, Subscription};
+use thalweg_coordinator_client::ids::{Ids, client_id};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::group::{GroupId, InstanceId, MemberEpoch, MemberId, Subscription};
 
 /// The largest `auto.commit.interval.ms`: one day.
 const MAX_AUTO_COMMIT_MS: u32 = 86_400_000;
@@ -137,6 +137,7 @@ impl Options {
             rebalance_timeout_ms: Some(millis(self.rebalance)),
             join_life: Some(self.life),
             join_attempt: Some(attempt),
+            applies_filter: self.format != v1::RecordFormat::Batches as i32,
             ..self.heartbeat(MemberEpoch::JOIN)
         }
     }
@@ -158,14 +159,8 @@ fn random_member_id() -> String {
     let mut bytes: [u8; 16] = rand::random();
     bytes[6] = (bytes[6] & 0x0f) | 0x40;
     bytes[8] = (bytes[8] & 0x3f) | 0x80;
-    let mut text = String::with_capacity(36);
-    for (at, byte) in bytes.iter().enumerate() {
-        if matches!(at, 4 | 6 | 8 | 10) {
-            text.push('-');
-        }
-        text.push_str(&format!("{byte:02x}"));
-    }
-    text
+    let digits = data_encoding::HEXLOWER.encode(&bytes);
+    [0..8, 8..12, 12..16, 16..20, 20..32].map(|part| &digits[part]).join("-")
 }
 
 #[cfg(test)]

@@ -16,21 +16,22 @@ mod reading;
 use super::cursor::{Cursor, NO_OFFSET, PartitionState};
 use super::options::Options;
 use super::start_offsets::{self, StartQuery};
-use super::{call, check};
+use super::{call, check, filter, log_ends};
 use crate::Groups;
+use crate::commit_check::Origin;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thalweg_cluster_logs::api::{self, DEFAULT_ANSWER_BYTES, MAX_WAIT_MS};
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_coordination::ids::Ids;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::state::Partitions;
-use thalweg_core::group::timeouts::DEFAULT_SESSION_TIMEOUT;
-use thalweg_core::group::{Attempt, GroupId, MemberEpoch, MemberId};
-use thalweg_core::{ErrorCode, PartitionId, Timestamp, TopicName};
+use thalweg_cluster_logs::selection::ReaderFilter;
+use thalweg_coordinator_client::ids::Ids;
+use thalweg_group_rules::Attempt;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::group::timeouts::DEFAULT_SESSION_TIMEOUT;
+use thalweg_types::group::{GroupId, MemberEpoch, MemberId, Partitions};
+use thalweg_types::{ErrorCode, PartitionId, Timestamp, TopicIdPartition, TopicName};
 use tokio::time::Instant;
 
 /// The default number of records in an answer (`max.poll.records`).
@@ -76,7 +77,6 @@ pub async fn join(
         }
         tokio::time::sleep(ANSWER_MARGIN).await;
     };
-    // Coordinators of older versions do not state the session timeout.
     let session = answer.session_timeout_ms.map(|ms| Duration::from_millis(ms.into()));
     let cursor = Cursor {
         epoch,
@@ -117,6 +117,9 @@ pub async fn poll(
     let wanted = PollLimits::of(groups, caller, &request)?;
     polling.commit_if_due().await?;
     polling.seek(&request.seek)?;
+    for positions in request.seek.chunks(check::MAX_PARTITIONS) {
+        log_ends::check_seeks(groups, caller, positions).await?;
+    }
     polling.update_assignment().await?;
     let found = polling.read(&wanted).await?;
     let (answer, mut charge) = polling.answer(found);
@@ -175,6 +178,8 @@ struct Polling<'a> {
     member: MemberId,
     cursor: Cursor,
     paused: Partitions,
+    // The group's filter, from the last heartbeat.
+    filter: Option<ReaderFilter>,
     // Sent with the first heartbeat.
     new_subscription: Option<v1::GroupSubscription>,
     assigned: Vec<TopicIdPartition>,
@@ -212,6 +217,7 @@ impl<'a> Polling<'a> {
             member,
             cursor,
             paused,
+            filter: None,
             new_subscription,
             assigned: Vec::new(),
             revoking: Vec::new(),
@@ -273,7 +279,7 @@ impl<'a> Polling<'a> {
                 commit_number: self.cursor.number.map(|number| number.number),
                 ..Default::default()
             };
-            let answer = call::commit(self.groups, self.caller, &self.group, request).await?;
+            let answer = call::commit(self.groups, self.caller, &self.group, request, Origin::Reads).await?;
             for ((at, offset), result) in part.iter().zip(answer.results) {
                 match (result.error, self.cursor.partitions.get_mut(at)) {
                     (None, Some(state)) => state.committed = offset.offset,
@@ -327,6 +333,7 @@ impl<'a> Polling<'a> {
     /// Applies the answer to a heartbeat.
     fn apply_answer(&mut self, answer: &v1::HeartbeatResponse) -> Result<(), ApiError> {
         self.cursor.epoch = MemberEpoch(answer.member_epoch);
+        self.filter = filter::of_member(self.groups, self.caller, answer)?;
         let Some(assignment) = &answer.assignment else { return Ok(()) };
         let assignment = start_offsets::parse_assignment(assignment)?;
         self.cursor.heard_step = answer.assignment_step;

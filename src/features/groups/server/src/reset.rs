@@ -1,24 +1,25 @@
 //! ResetOffsets: computes new offsets for a group without members, and commits them unless the call is a dry
 //! run.
 
-use super::{call, check};
+use super::{call, check, epochs, log_ends};
 use crate::Groups;
-use std::collections::{BTreeMap, BTreeSet};
+use crate::commit_check::Origin;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use thalweg_cluster_logs::Logs;
 use thalweg_cluster_logs::caller::Caller;
+use thalweg_cluster_logs::errors::offset_out_of_range;
 use thalweg_cluster_logs::logs::{
     Deadlines, FoundOffset, Isolation, OffsetQuery, OffsetsRequest, PartitionRef,
 };
-use thalweg_coordination::answer_budget;
-use thalweg_coordination::ids::Ids;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::group::GroupId;
-use thalweg_core::{ErrorCode, Offset, PartitionId, Timestamp};
-use thalweg_partition::errors::unknown_topic;
+use thalweg_coordinator_client::answer_budget;
+use thalweg_coordinator_client::ids::Ids;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::v1::reset_offsets_request::To;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::group::GroupId;
+use thalweg_types::{ErrorCode, Offset, PartitionId, Timestamp};
 use tonic_prost::prost::Message;
 
 /// A topic's name and a partition.
@@ -33,7 +34,7 @@ pub async fn reset(
     caller: &Caller,
     request: v1::ResetOffsetsRequest,
 ) -> Result<(v1::ResetOffsetsResponse, Charge), ApiError> {
-    let group = Ids::stored(&groups.context).group(&request.group_id, "group_id")?;
+    let group = Ids::STORED.group(&request.group_id, "group_id")?;
     let to = request.to.as_ref().ok_or_else(|| {
         ApiError::invalid("to", "name a position, an offset, or the number of records to shift by")
     })?;
@@ -64,10 +65,12 @@ pub async fn reset(
             }
             checked => checked.map(|()| false)?,
         };
+    let mut stored = Vec::new();
     let mut before = if is_queue {
         queue_starts(groups, caller, &group).await?
     } else {
-        committed(groups, caller, &group, &topics).await?
+        stored = committed(groups, caller, &group, &topics).await?;
+        stored.iter().map(|one| ((one.topic.clone(), one.partition), one.offset)).collect()
     };
     // Without named topics, only those that the caller may read are reset.
     let mut refusal = None;
@@ -94,7 +97,14 @@ pub async fn reset(
         return Err(ApiError::invalid("topics", message));
     }
     let mut charge = answer_budget::charge_results(&groups.context.answers, wanted.len())?;
-    let mut results = targets(groups, caller, wanted, &before, to).await?;
+    let mut diverged = HashMap::new();
+    if let To::ShiftBy(_) = to {
+        // `wanted` is sorted.
+        stored.retain(|one| wanted.binary_search(&(one.topic.clone(), one.partition)).is_ok());
+        let until = Deadlines::of_listing(wanted.len(), caller.until()).find_leaders;
+        diverged = epochs::find_diverged(groups, &stored, until).await?;
+    }
+    let mut results = targets(groups, caller, wanted, &before, &diverged, to).await?;
     match (request.dry_run, is_queue) {
         (true, _) => {}
         (false, true) => reset_queue(groups, caller, &group, &results).await?,
@@ -191,7 +201,7 @@ async fn committed(
     caller: &Caller,
     group: &GroupId,
     topics: &[v1::TopicPartitions],
-) -> Result<BTreeMap<Key, i64>, ApiError> {
+) -> Result<Vec<v1::CommittedOffset>, ApiError> {
     // A topic without partitions stands for all of its partitions. The coordinator cannot be asked for that,
     // so read all offsets of the group.
     let whole = topics.iter().any(|topic| topic.partitions.is_empty());
@@ -201,8 +211,7 @@ async fn committed(
         ..Default::default()
     };
     let (answer, _charge) = call::fetch_offsets(groups, caller, group, request).await?;
-    let offset = |found: v1::CommittedOffset| ((found.topic, found.partition), found.offset);
-    Ok(answer.offsets.into_iter().map(offset).collect())
+    Ok(answer.offsets)
 }
 
 /// All partitions that the request names, in the order of topic and partition.
@@ -210,13 +219,14 @@ fn partitions(groups: &Groups, topics: &[v1::TopicPartitions]) -> Result<Vec<Key
     let image = groups.context.metadata.image();
     let mut wanted = BTreeSet::new();
     for topic in topics {
-        let found = image.topic(&topic.topic).ok_or_else(|| unknown_topic(&topic.topic))?;
+        let found =
+            image.topic(&topic.topic).ok_or_else(|| groups.local.partitions.unknown_topic(&topic.topic))?;
         if topic.partitions.is_empty() {
             wanted.extend(found.partitions().map(|(index, _)| (topic.topic.clone(), index.get())));
         }
         for partition in &topic.partitions {
             if found.partition(PartitionId(*partition)).is_none() {
-                return Err(groups.engine.not_led_here(&topic.topic, *partition));
+                return Err(groups.local.partitions.not_led(&topic.topic, *partition));
             }
             wanted.insert((topic.topic.clone(), *partition));
         }
@@ -225,12 +235,14 @@ fn partitions(groups: &Groups, topics: &[v1::TopicPartitions]) -> Result<Vec<Key
 }
 
 /// The new offset of each partition, within its log. A position is not after the start of an open
-/// transaction: the group would get only the rest of that transaction.
+/// transaction: the group would get only the rest of that transaction. A shift starts at the offset in `diverged`,
+/// if there is one, because the group would continue there.
 async fn targets(
     groups: &Groups,
     caller: &Caller,
     wanted: Vec<Key>,
     before: &BTreeMap<Key, i64>,
+    diverged: &HashMap<Key, Result<Offset, ApiError>>,
     to: &To,
 ) -> Result<Vec<v1::ResetResult>, ApiError> {
     let look = |query| look_up(groups, caller, &wanted, query, Isolation::ReadUncommitted);
@@ -253,21 +265,34 @@ async fn targets(
             BTreeMap::from_iter(by_key).into_values().collect()
         }
         To::ShiftBy(by) => {
-            let shifted = |key: &Key| match before.get(key) {
-                // Stay at 0 or above: -1 would mean that there is no offset.
-                Some(offset) => Ok(offset.saturating_add(*by).max(0)),
-                None => {
-                    let message = "there is no committed offset to shift from; reset it to a position first";
-                    Err(ApiError::invalid("shift_by", message))
+            let shifted = |key: &Key| -> Found {
+                match before.get(key) {
+                    Some(offset) => {
+                        let from = diverged.get(key).cloned().unwrap_or(Ok(Offset(*offset)))?;
+                        // Stay at 0 or above: -1 would mean that there is no offset.
+                        Ok(from.get().saturating_add(*by).max(0))
+                    }
+                    None => {
+                        let message =
+                            "there is no committed offset to shift from; reset it to a position first";
+                        Err(ApiError::invalid("shift_by", message))
+                    }
                 }
             };
             wanted.iter().map(shifted).collect()
         }
     };
+    let is_exact = matches!(to, To::Offset(_) | To::Offsets(_)) && log_ends::are_enforced_for(caller);
     let mut results = Vec::with_capacity(wanted.len());
     let bounds = first.into_iter().zip(last).zip(stable);
     for ((key, found), ((first, last), stable)) in wanted.iter().zip(found).zip(bounds) {
         let stable = stable.and_then(|stable| Ok(stable.max(first.clone()?)));
+        let found = match (found, &first, &last) {
+            (Ok(offset), Ok(first), Ok(last)) if is_exact && offset > *last => {
+                Err(offset_out_of_range(Offset(offset), Offset(*first), Offset(*last)))
+            }
+            (found, ..) => found,
+        };
         let mut open_transaction_offset = None;
         let after = clamp(found, first, last).and_then(|after| {
             let stable = stable?;
@@ -339,7 +364,7 @@ async fn commit(
         offsets: possible.iter().map(offset).collect(),
         ..Default::default()
     };
-    let answer = call::commit(groups, caller, group, request).await?;
+    let answer = call::commit(groups, caller, group, request, Origin::Client).await?;
     for (at, committed) in possible.into_iter().zip(answer.results) {
         results[at].error = committed.error;
     }

@@ -4,18 +4,18 @@
 use super::options::Reset;
 use super::{call, check, epochs};
 use crate::Groups;
+use crate::commit_check::Origin;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 use thalweg_cluster_logs::Logs;
 use thalweg_cluster_logs::caller::Caller;
+use thalweg_cluster_logs::errors;
 use thalweg_cluster_logs::logs::{
     Deadlines, FoundOffset, Isolation, OffsetQuery, OffsetsRequest, PartitionRef,
 };
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::{GroupId, MemberEpoch, MemberId, Position};
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicName};
-use thalweg_partition::errors;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::group::{GroupId, MemberEpoch, MemberId, Position};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, TopicIdPartition, TopicName};
 use tokio::time::Instant;
 
 /// A partition with the current name of its topic.
@@ -140,7 +140,7 @@ async fn commit_new(
         commit_number: Some(0),
         ..Default::default()
     };
-    let answer = call::commit(groups, caller, &query.group, request).await?;
+    let answer = call::commit(groups, caller, &query.group, request, Origin::Reads).await?;
     for ((offset, start), result) in new.into_iter().zip(answer.results) {
         match result.error {
             None => start.committed = Some(offset),

@@ -15,10 +15,9 @@ use thalweg_cluster_logs::local::session_memory::{SessionMemory, Share};
 use thalweg_cluster_logs::logs::ReadPosition;
 use thalweg_cluster_logs::relay::{Relay, Skips};
 use thalweg_cluster_logs::{ClusterLogs, Logs};
-use thalweg_core::LeaderEpoch;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::{GroupId, MemberId};
 use thalweg_proto::v1;
+use thalweg_types::group::{GroupId, MemberId};
+use thalweg_types::{LeaderEpoch, TopicIdPartition};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -186,9 +185,7 @@ impl Watch {
             report_failures: true,
             isolation_level,
             routing: v1::Routing::AnyBroker as i32,
-            // An older broker sends records.
-            format: v1::RecordFormat::Batches as i32,
-            max_chunk_bytes: Some(1),
+            ..Default::default()
         };
         let mut relay = Relay::new(Arc::clone(logs), start, Skips::Never);
         relay.allow(v1::FetchStreamCredit { bytes: u64::MAX, records: None });

@@ -1,11 +1,11 @@
 //! Checks the batches of a source's response, and makes them fit the end of the log.
 
 use bytes::Bytes;
-use thalweg_core::batch::{BatchError, BatchHeader, BatchIter, BatchRef, MAGIC, empty_batch};
-use thalweg_core::config::catalogue::MAX_MESSAGE_BYTES;
-use thalweg_core::metadata::mirror::ForkPoint;
-use thalweg_core::transaction::EndMarker;
-use thalweg_core::{LeaderEpoch, Offset, ProducerId};
+use thalweg_metadata::mirror::ForkPoint;
+use thalweg_types::batch::{BatchError, BatchHeader, BatchIter, BatchRef, MAGIC, empty_batch};
+use thalweg_types::config::catalogue::MAX_MESSAGE_BYTES;
+use thalweg_types::transaction::EndMarker;
+use thalweg_types::{LeaderEpoch, Offset, ProducerId};
 
 /// The position of a batch's magic byte. It is the same in Kafka's older formats.
 const MAGIC_AT: usize = 16;

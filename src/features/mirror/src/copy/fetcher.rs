@@ -1,8 +1,8 @@
 //! Fetches partitions from one broker of the source.
 
-use super::slot::{Assigned, Failure, Slot, Step};
+use super::slot::{Assigned, CopyFailure, Slot, Step};
 use crate::problem::Problem;
-use crate::source::{Connection, Source, located};
+use crate::source::{Connection, SourceCluster, located};
 use crate::status::PartitionKey;
 use crate::tasks::Task;
 use futures_util::{StreamExt, stream};
@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::backoff::Backoff;
 use thalweg_kafka::source::{self as wire, Bound, Code};
+use thalweg_types::backoff::Backoff;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -29,7 +29,7 @@ const PARALLEL_APPENDS: usize = 4;
 /// What the fetchers of one mirror share.
 pub struct Shared {
     pub task: Arc<Task>,
-    pub source: Source,
+    pub source: SourceCluster,
     /// Is told when a partition may have another leader.
     pub outdated: Notify,
     /// When the bytes that were fetched so far are within the mirror's limit.
@@ -37,7 +37,7 @@ pub struct Shared {
 }
 
 impl Shared {
-    pub fn new(task: Arc<Task>, source: Source) -> Shared {
+    pub fn new(task: Arc<Task>, source: SourceCluster) -> Shared {
         Shared { task, source, outdated: Notify::new(), within_limit_at: Mutex::new(Instant::now()) }
     }
 
@@ -114,7 +114,7 @@ fn due(slots: &mut Slots, step: Step) -> Vec<&mut Slot> {
     slots.values_mut().filter(|slot| slot.step == step && slot.retry_at <= now).collect()
 }
 
-async fn settle(shared: &Shared, slot: &mut Slot, result: Result<(), Failure>) {
+async fn settle(shared: &Shared, slot: &mut Slot, result: Result<(), CopyFailure>) {
     if slot.settle(&shared.task, result).await {
         shared.outdated.notify_one();
     }

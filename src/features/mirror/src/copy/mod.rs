@@ -6,7 +6,7 @@ mod slot;
 
 use crate::follow::topics::source_of;
 use crate::problem::Problem;
-use crate::source::{MAX_NAMED, Source, View};
+use crate::source::{MAX_NAMED, SourceCluster, View};
 use crate::status::{Led, PartitionKey};
 use crate::tasks::{Task, pass_on_panic};
 use fetcher::Shared;
@@ -14,11 +14,9 @@ use slot::Assigned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::metadata::mirror::{MAX_SOURCE_EPOCH, Phase, TopicChange};
-use thalweg_core::metadata::{MetadataImage, TopicImage};
-use thalweg_core::{LeaderEpoch, PartitionId, TopicId};
-use thalweg_partition::replicas::Lookup;
-use thalweg_partition::retention;
+use thalweg_metadata::mirror::{MAX_SOURCE_EPOCH, Phase, TopicChange};
+use thalweg_metadata::{MetadataImage, TopicImage};
+use thalweg_types::{LeaderEpoch, PartitionId, TopicId};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -46,10 +44,13 @@ struct Wanted {
 
 /// Never ends.
 pub async fn run(task: &Arc<Task>, is_paused: bool) {
-    let shared = Arc::new(Shared::new(Arc::clone(task), Source::new(&task.mirrors.dialer, &task.spec)));
+    let shared = Arc::new(Shared::new(
+        Arc::clone(task),
+        SourceCluster::of_mirror(&task.mirrors, &task.name, &task.spec),
+    ));
     let tracking = async {
         loop {
-            find_led(task, &task.mirrors.engine.metadata.snapshot());
+            find_led(task, &task.mirrors.context.metadata.snapshot());
             if !is_paused {
                 follow_log_starts(task).await;
             }
@@ -66,15 +67,15 @@ pub async fn run(task: &Arc<Task>, is_paused: bool) {
 
 /// Updates the status with the partitions that this broker leads now. Returns those that must be copied.
 fn find_led(task: &Task, image: &MetadataImage) -> Vec<Wanted> {
-    let engine = &task.mirrors.engine;
+    let local = &task.mirrors.local;
     let mut known = task.status.led.lock();
     let mut before = std::mem::take(&mut *known);
     let mut wanted = Vec::new();
     for (topic, origin) in
         image.topics_of_mirror(&task.name).filter(|(_, origin)| origin.phase.is_read_only())
     {
-        for (index, _) in topic.partitions().filter(|(_, state)| state.leader == engine.me) {
-            let Lookup::Found(partition) = engine.replicas.find(topic.name.as_str(), index) else { continue };
+        for (index, _) in topic.partitions().filter(|(_, state)| state.leader == local.context.me) {
+            let Some(partition) = local.partitions.find(topic.name.as_str(), index) else { continue };
             if partition.topic_id() != topic.id || partition.leading().is_none() {
                 continue;
             }
@@ -97,7 +98,7 @@ async fn follow_log_starts(task: &Task) {
         let start = led.progress.lock().source_start.min(partition.log().high_watermark());
         if start > partition.log_start()
             && partition.leading().is_some_and(|role| role.settings.is_mirror)
-            && let Err(error) = retention::delete_before(&task.mirrors.local.tier, partition, start).await
+            && let Err(error) = task.mirrors.local.partitions.delete_before(partition, start).await
         {
             tracing::debug!(partition = %partition.topic_partition(), %error, "the log start cannot follow yet");
         }
@@ -109,12 +110,12 @@ async fn assign_all(shared: &Arc<Shared>) {
     let task = &shared.task;
     let mut tasks = JoinSet::new();
     let mut fetchers: BTreeMap<(String, usize), watch::Sender<Vec<Assigned>>> = BTreeMap::new();
-    let mut versions = task.mirrors.engine.replicas.watch();
+    let mut versions = task.mirrors.local.partitions.watch();
     let mut view = View::default();
     let mut refresh_at = Instant::now();
     let mut asked_for: BTreeSet<PartitionKey> = BTreeSet::new();
     loop {
-        let wanted = find_led(task, &task.mirrors.engine.metadata.snapshot());
+        let wanted = find_led(task, &task.mirrors.context.metadata.snapshot());
         let keys = BTreeSet::from_iter(wanted.iter().map(|one| (one.topic.id, one.index())));
         if !wanted.is_empty() && (Instant::now() >= refresh_at || !keys.is_subset(&asked_for)) {
             let names = BTreeSet::from_iter(wanted.iter().map(|one| one.topic.name.as_str()));
@@ -130,7 +131,7 @@ async fn assign_all(shared: &Arc<Shared>) {
                 }
             }
         }
-        let Plan { assignments, raised_epochs, is_complete } = plan(&wanted, &view);
+        let CopyPlan { assignments, raised_epochs, is_complete } = plan(&wanted, &view);
         if !is_complete {
             refresh_at = refresh_at.min(Instant::now() + LOOK_INTERVAL / 2);
         }
@@ -168,7 +169,7 @@ impl Wanted {
 }
 
 /// What to do with the partitions.
-struct Plan {
+struct CopyPlan {
     /// The partitions of each fetcher, by its address and a number.
     assignments: BTreeMap<(String, usize), Vec<Assigned>>,
     /// The partitions that need a higher leader epoch first.
@@ -177,15 +178,16 @@ struct Plan {
     is_complete: bool,
 }
 
-fn plan(wanted: &[Wanted], view: &View) -> Plan {
+fn plan(wanted: &[Wanted], view: &View) -> CopyPlan {
     let mut by_leader: BTreeMap<&String, Vec<Assigned>> = BTreeMap::new();
-    let mut plan = Plan { assignments: BTreeMap::new(), raised_epochs: BTreeMap::new(), is_complete: true };
+    let mut plan =
+        CopyPlan { assignments: BTreeMap::new(), raised_epochs: BTreeMap::new(), is_complete: true };
     for one in wanted {
         let Some(role) = one.led.partition.leading().filter(|role| role.settings.is_mirror) else { continue };
         let Some(origin) = &one.topic.mirror else { continue };
         match source_leader(one, view) {
             Ok((_, epoch)) if epoch > role.leader_epoch => {
-                one.led.report(Problem::passing("it waits for a new leader epoch from the controllers"));
+                one.led.report(Problem::transient("it waits for a new leader epoch from the controllers"));
                 plan.raised_epochs.entry(one.topic.id).or_default().push((one.index(), epoch_above(epoch)));
             }
             // The role may be newer than the topic, and belong to its promotion.
@@ -219,11 +221,11 @@ fn plan(wanted: &[Wanted], view: &View) -> Plan {
 fn source_leader<'a>(one: &Wanted, view: &'a View) -> Result<(&'a String, LeaderEpoch), Problem> {
     let partitions = &source_of(&one.topic, view)?.partitions;
     let partition = usize::try_from(one.index().get()).ok().and_then(|index| partitions.get(index));
-    let partition = partition.ok_or_else(|| Problem::passing("the source does not have this partition"))?;
+    let partition = partition.ok_or_else(|| Problem::transient("the source does not have this partition"))?;
     let address = view.metadata.brokers.get(&partition.leader);
-    let address = address.ok_or_else(|| Problem::passing("at the source, the partition has no leader"))?;
+    let address = address.ok_or_else(|| Problem::transient("at the source, the partition has no leader"))?;
     if !(LeaderEpoch(0)..=MAX_SOURCE_EPOCH).contains(&partition.epoch) {
-        return Err(Problem::lasting("the source has no usable leader epochs"));
+        return Err(Problem::permanent("the source has no usable leader epochs"));
     }
     Ok((address, partition.epoch))
 }

@@ -13,14 +13,14 @@ use crate::tasks::Task;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use thalweg_core::batch::{BatchHeader, BatchIter};
-use thalweg_core::config::TopicConfig;
-use thalweg_core::metadata::mirror::{TopicChange, TopicMirror};
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{LeaderEpoch, Offset};
+use thalweg_cluster_logs::local::partitions::Partition;
 use thalweg_kafka::source::{FetchedPartition, Position};
+use thalweg_metadata::mirror::{TopicChange, TopicMirror};
 use thalweg_partition::copy;
-use thalweg_partition::replicas::Partition;
+use thalweg_types::batch::{BatchHeader, BatchIter};
+use thalweg_types::config::TopicConfig;
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::{LeaderEpoch, Offset};
 use tokio::time::Instant;
 
 /// The pause after an error.
@@ -54,16 +54,16 @@ pub enum Step {
 }
 
 /// Why a step has failed.
-pub enum Failure {
+pub enum CopyFailure {
     /// It is tried again.
     Retry(Problem),
     /// The topic cannot be copied any more.
     Incompatible(String),
 }
 
-impl<T: Into<Problem>> From<T> for Failure {
-    fn from(problem: T) -> Failure {
-        Failure::Retry(problem.into())
+impl<T: Into<Problem>> From<T> for CopyFailure {
+    fn from(problem: T) -> CopyFailure {
+        CopyFailure::Retry(problem.into())
     }
 }
 
@@ -130,13 +130,15 @@ impl Slot {
     }
 
     /// Takes the source's answer: the newest epoch that it knows up to the log's last one, and where that ends.
-    pub async fn validate(&mut self, (end, epoch): (Offset, LeaderEpoch)) -> Result<(), Failure> {
+    pub async fn validate(&mut self, (end, epoch): (Offset, LeaderEpoch)) -> Result<(), CopyFailure> {
         let own = self.log;
         if own.last_epoch > Some(own.source_epoch) {
-            return Err(Problem::passing("the source's leader is older than the copy's last records").into());
+            return Err(
+                Problem::transient("the source's leader is older than the copy's last records").into()
+            );
         }
         if Some(epoch) != own.last_epoch || end < own.end {
-            return Err(Failure::Incompatible(format!(
+            return Err(CopyFailure::Incompatible(format!(
                 "the source has lost or replaced records that the copy has, at offset {} or before it",
                 end.min(own.end.advance(-1))
             )));
@@ -155,10 +157,10 @@ impl Slot {
         &mut self,
         task: &Task,
         (start, epoch): (Offset, LeaderEpoch),
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CopyFailure> {
         let end = self.log.end;
         if start <= self.fetch_offset() {
-            return Err(Problem::passing(format!("the source's log ends before offset {end}")).into());
+            return Err(Problem::transient(format!("the source's log ends before offset {end}")).into());
         }
         let at = self.partition().topic_partition();
         if start > end {
@@ -186,7 +188,7 @@ impl Slot {
     pub fn waits_for_followers(&mut self) -> bool {
         if self.bytes_since_checkpoint >= UNCOMMITTED_BYTES {
             if self.partition().log().high_watermark() < self.checkpoint {
-                self.assigned.led.report(Problem::passing("it waits for its replicas in this cluster"));
+                self.assigned.led.report(Problem::transient("it waits for its replicas in this cluster"));
                 return true;
             }
             self.checkpoint = self.log.end;
@@ -202,15 +204,15 @@ impl Slot {
         fetched: FetchedPartition,
         asked: Instant,
         had_room: bool,
-    ) -> Result<(), Failure> {
-        let engine = &task.mirrors.engine;
+    ) -> Result<(), CopyFailure> {
+        let local = &task.mirrors.local;
         let next = self.continuation(&fetched)?;
         // Another fetcher may have had the partition, with a leader whose log differs.
         if self.partition().log().log_end_offset() != self.log.end {
-            return Err(Problem::passing("its log has changed during a fetch").into());
+            return Err(Problem::transient("its log has changed during a fetch").into());
         }
         if self.log.last_epoch.is_none() {
-            self.assigned.led.progress.lock().complete_at = Some(engine.clock.now());
+            self.assigned.led.progress.lock().complete_at = Some(local.context.clock.now());
         }
         let is_withheld = had_room && next.pieces.is_empty() && next.end < fetched.high_watermark;
         if !next.pieces.is_empty() {
@@ -221,7 +223,7 @@ impl Slot {
                 copy::expect_message_ids(self.partition(), next.end).await?;
             }
             let bytes: usize = next.pieces.iter().map(|piece| piece.len()).sum();
-            copy::append(engine, self.partition(), self.assigned.own_epoch, next.pieces).await?;
+            local.partitions.append_copies(self.partition(), self.assigned.own_epoch, next.pieces).await?;
             task.status.copied_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
             self.bytes_since_checkpoint += bytes;
             self.served_at = Instant::now();
@@ -230,17 +232,22 @@ impl Slot {
         if next.has_any {
             self.log.last_batch = None;
         }
-        // As a follower, this replica will need to know when it was last complete (ADR 34).
+        // As a follower, this replica will need to know when it was last complete.
         let log = self.partition().log();
-        log.note_leaders_end(log.high_watermark(), || engine.clock.steady());
-        self.assigned.led.note_source(fetched.log_start, fetched.high_watermark, asked, engine.clock.now());
+        log.note_leaders_end(log.high_watermark(), || local.context.clock.steady());
+        self.assigned.led.note_source(
+            fetched.log_start,
+            fetched.high_watermark,
+            asked,
+            local.context.clock.now(),
+        );
         if self.has_missed_outcome(&fetched) {
-            self.assigned.led.report(Problem::passing(
+            self.assigned.led.report(Problem::transient(
                 "the source has deleted the outcome of a transaction before it was copied, so readers of committed \
                  records and the group offsets wait; copy the topic again",
             ));
         } else if is_withheld {
-            self.assigned.led.report(Problem::passing(format!(
+            self.assigned.led.report(Problem::transient(format!(
                 "the source does not send its records from offset {}; they may be damaged there",
                 self.log.end
             )));
@@ -258,7 +265,7 @@ impl Slot {
             && self.partition().log().first_open_offset().is_some_and(|first| first < source.log_start)
     }
 
-    fn continuation(&self, fetched: &FetchedPartition) -> Result<Continuation, Failure> {
+    fn continuation(&self, fetched: &FetchedPartition) -> Result<Continuation, CopyFailure> {
         let mut response = fetched.batches.clone();
         if planted(Bug::MirrorLeavesGap) && self.log.last_batch.is_some() {
             let skipped: usize =
@@ -271,23 +278,23 @@ impl Slot {
             None => batches::continuation(&self.log, &response),
         };
         next.map_err(|unfit| match unfit {
-            Unfit::Damaged(error) => Problem::passing(format!(
+            Unfit::Damaged(error) => Problem::transient(format!(
                 "the source has sent a damaged batch after offset {}: {error}",
                 self.log.end
             ))
             .into(),
-            Unfit::Incompatible(why) => Failure::Incompatible(why),
+            Unfit::Incompatible(why) => CopyFailure::Incompatible(why),
         })
     }
 
     /// Reports that the source may have compacted away a tombstone or a marker that the log needs. The source keeps
     /// them for `delete.retention.ms` after it has removed the records that they are about.
-    async fn check_deletions(&self, task: &Task) -> Result<(), Failure> {
+    async fn check_deletions(&self, task: &Task) -> Result<(), CopyFailure> {
         const MISSED: &str = "the copy was behind for longer than delete.retention.ms";
         let Assigned { led, origin, config, .. } = &self.assigned;
         let complete_at =
             led.progress.lock().complete_at.map_or(origin.caught_up_at, |at| at.max(origin.caught_up_at));
-        let behind_ms = task.mirrors.engine.clock.now().millis_since(complete_at);
+        let behind_ms = task.mirrors.context.clock.now().millis_since(complete_at);
         if !config.cleanup_policy.compact
             || self.log.last_epoch.is_none()
             || behind_ms <= config.delete_retention_ms
@@ -295,7 +302,7 @@ impl Slot {
             return Ok(());
         }
         if self.partition().log().first_open_offset().is_some() {
-            return Err(Failure::Incompatible(format!(
+            return Err(CopyFailure::Incompatible(format!(
                 "{MISSED}, and may have missed the outcome of a transaction"
             )));
         }
@@ -307,11 +314,11 @@ impl Slot {
     }
 
     /// Notes the result of a step. Returns whether it has failed.
-    pub async fn settle(&mut self, task: &Task, result: Result<(), Failure>) -> bool {
+    pub async fn settle(&mut self, task: &Task, result: Result<(), CopyFailure>) -> bool {
         let problem = match result {
             Ok(()) => return false,
-            Err(Failure::Retry(problem)) => problem,
-            Err(Failure::Incompatible(why)) => {
+            Err(CopyFailure::Retry(problem)) => problem,
+            Err(CopyFailure::Incompatible(why)) => {
                 let at = self.partition().topic_partition();
                 let reason = format!("{at}: {why}");
                 let failed = TopicChange::Fail {
@@ -321,10 +328,10 @@ impl Slot {
                 };
                 // If this fails, the next attempt finds the same reason.
                 let _ = self.change(task, failed).await;
-                Problem::lasting(why)
+                Problem::permanent(why)
             }
         };
-        self.retry_at = Instant::now() + if problem.is_lasting { LONG_PAUSE } else { RETRY_PAUSE };
+        self.retry_at = Instant::now() + if problem.is_permanent { LONG_PAUSE } else { RETRY_PAUSE };
         self.step = Step::Validate;
         self.assigned.led.report(problem);
         true

@@ -7,10 +7,10 @@ use std::time::Duration;
 use thalweg_cluster_logs::logs::{
     Deadlines, Isolation, MAX_PARTITIONS, OffsetQuery, OffsetsRequest, PartitionRef,
 };
-use thalweg_core::metadata::TopicImage;
-use thalweg_core::metadata::mirror::{Fork, ForkPoint, TopicChange, TopicMirror};
-use thalweg_core::{Offset, TopicId};
 use thalweg_kafka::source::{self as wire, Bound, SourceTopic};
+use thalweg_metadata::TopicImage;
+use thalweg_metadata::mirror::{Fork, ForkPoint, TopicChange, TopicMirror};
+use thalweg_types::{Offset, TopicId};
 use tokio::time::Instant;
 
 /// The time limit for the bounds of this cluster's logs.
@@ -23,12 +23,12 @@ pub fn check(link: Link<'_>, own: &TopicImage, source: &SourceTopic) -> Result<(
         successor.is_some_and(|one| one.cluster == link.spec.source_cluster && one.topic == source.id);
     if is_replaced && let Some(mirror) = promoted::unfenced_mirror(&link.image(), own) {
         // A topic has one origin, so the failback would end the attempts to fence that source.
-        return Err(Problem::lasting(format!(
+        return Err(Problem::permanent(format!(
             "it is not copied, because mirror {mirror} has not fenced its earlier source; wait for that, or delete \
              that mirror with --force"
         )));
     }
-    Err(Problem::lasting(match (is_replaced, link.spec.is_failback) {
+    Err(Problem::permanent(match (is_replaced, link.spec.is_failback) {
         (true, true) => return Ok(()),
         (true, false) => "it is not copied, because it exists here; use `thalweg mirror failback` for it",
         (false, true) if successor.is_some_and(|one| one.cluster != link.spec.source_cluster) => {
@@ -101,7 +101,7 @@ async fn fork_points(
         let (offset, _) = fork?;
         let (start, end) = own_bounds[index];
         if partition.tier.as_ref().is_some_and(|tier| tier.is_outdated) {
-            return Err(Problem::passing("it is looking for its records in the object store"));
+            return Err(Problem::transient("it is looking for its records in the object store"));
         }
         // The source forgets the epochs of deleted records, and then names its log start.
         let is_fork_unknown = offset > Offset::ZERO && offset <= source_starts[index] && start < end;

@@ -1,19 +1,19 @@
-//! Reads the offsets of the source's groups and queues, and commits them here.
+//! Reads the offsets of the source's groups and queues, and imports them here.
 
+use super::Link;
 use super::promoted::can_fence;
-use super::{Ends, Link, own_groups};
 use crate::problem::{Findings, Problem};
 use crate::source::View;
-use crate::{own_caller, spec};
+use crate::spec;
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use thalweg_core::metadata::mirror::Phase;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_kafka::source::{self as wire, Code, GroupOffset, ListedGroup, shown};
+use thalweg_offset_import::{GroupOffsets, ImportRule, LogEnds, OutputPresent};
 use thalweg_proto::internal::v1::MirroredOffsets;
-use thalweg_proto::{ApiError, v1};
+use thalweg_proto::v1;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
 use tokio::time::Instant;
 
 /// The most groups of one request to the source.
@@ -22,10 +22,6 @@ const GROUPS_PER_REQUEST: usize = 50;
 const PARALLEL_READS: usize = 8;
 /// The most memory for the offsets of all groups, in bytes.
 const MAX_OFFSETS_BYTES: usize = 256 << 20;
-/// The most offsets in one commit. With the longest metadata that a source can send, it has less than 4 MiB.
-const OFFSETS_PER_COMMIT: usize = 100;
-/// How many groups commit at the same time.
-const PARALLEL_COMMITS: usize = 32;
 /// The offsets of a group are sent again after this time, in case they have expired here or were lost.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -91,7 +87,7 @@ async fn read_at(
             let offsets = match response.remove(&group.id) {
                 Some(Err(Code::UNKNOWN_GROUP)) => continue,
                 Some(offsets) => offsets.map_err(Problem::from),
-                None => Err(Problem::passing("the source has not told its offsets")),
+                None => Err(Problem::transient("the source has not told its offsets")),
             };
             let mut offsets = offsets.map_err(|problem| problem.about(subject(group)));
             offsets.iter_mut().for_each(|offsets| offsets.retain(has_begun));
@@ -105,7 +101,7 @@ async fn read_at(
                     "their offsets take more than {} MiB; copy fewer groups",
                     MAX_OFFSETS_BYTES >> 20
                 );
-                return Err(Problem::lasting(message));
+                return Err(Problem::permanent(message));
             }
             results.push(offsets.map(|offsets| SourceGroup { listed: group.clone(), offsets }));
         }
@@ -125,11 +121,13 @@ impl Committer {
         &mut self,
         link: Link<'_>,
         groups: &[SourceGroup],
-        ends: &Ends,
+        ends: &LogEnds,
         stage: MirroredOffsets,
+        output: OutputPresent,
     ) -> (usize, Findings) {
         let mut before = std::mem::take(&mut self.sent);
-        let mut commits = Vec::new();
+        let mut changed = Vec::new();
+        let mut imports = Vec::new();
         for group in groups {
             let offsets =
                 Vec::from_iter(group.offsets.iter().filter_map(|offset| within(offset, ends, stage)));
@@ -138,16 +136,18 @@ impl Committer {
             match before.remove(&group.listed.id).filter(|(sent, at)| *sent == offsets && is_recent(at)) {
                 Some(known) => _ = self.sent.insert(group.listed.id.clone(), known),
                 None if offsets.is_empty() => {}
-                None => commits
-                    .push(async move { (group, commit_one(link, group, &offsets, stage).await, offsets) }),
+                None => {
+                    changed.push(group);
+                    let is_queue = group.listed.is_queue;
+                    imports.push(GroupOffsets { id: group.listed.id.clone(), is_queue, offsets });
+                }
             }
         }
+        let results = link.mirrors.offsets.import(&imports, ImportRule::Mirrored(stage), output).await;
         let mut findings = Findings::default();
-        for (group, result, offsets) in
-            stream::iter(commits).buffered(PARALLEL_COMMITS).collect::<Vec<_>>().await
-        {
+        for ((group, import), result) in changed.into_iter().zip(imports).zip(results) {
             match result {
-                Ok(()) => _ = self.sent.insert(group.listed.id.clone(), (offsets, Instant::now())),
+                Ok(()) => _ = self.sent.insert(import.id, (import.offsets, Instant::now())),
                 Err(error) if matches!(error.code, ErrorCode::GroupNotEmpty | ErrorCode::OffsetConflict) => {
                     findings.notes.push(format!(
                         "{} keeps its own offsets, because it runs or has come further in this cluster",
@@ -162,7 +162,7 @@ impl Committer {
 }
 
 /// An offset as it is committed here. `None` if its partition is not copied.
-fn within(offset: &GroupOffset, ends: &Ends, stage: MirroredOffsets) -> Option<v1::OffsetToCommit> {
+fn within(offset: &GroupOffset, ends: &LogEnds, stage: MirroredOffsets) -> Option<v1::OffsetToCommit> {
     let topic = ends.0.get(&*offset.topic)?;
     let end = *topic.offsets.get(usize::try_from(offset.partition.get()).ok()?)?;
     // Kafka accepts any offset. One beyond the end would skip the records that are written after a promotion.
@@ -177,59 +177,4 @@ fn within(offset: &GroupOffset, ends: &Ends, stage: MirroredOffsets) -> Option<v
         metadata: offset.metadata.clone(),
         leader_epoch: has_epoch.then(|| offset.leader_epoch.get()),
     })
-}
-
-async fn commit_one(
-    link: Link<'_>,
-    group: &SourceGroup,
-    offsets: &[v1::OffsetToCommit],
-    stage: MirroredOffsets,
-) -> Result<(), ApiError> {
-    let group_id = &group.listed.id;
-    if group.listed.is_queue {
-        return move_queue(link, group_id, offsets, stage).await;
-    }
-    let mut refusal = None;
-    for some in offsets.chunks(OFFSETS_PER_COMMIT) {
-        let request = v1::CommitOffsetsRequest {
-            group_id: group_id.clone(),
-            offsets: some.to_vec(),
-            ..Default::default()
-        };
-        let response = link.mirrors.destination.commit_offsets(&own_caller(), request, stage).await?;
-        refusal = refusal.or(response.results.into_iter().find_map(|result| result.error));
-    }
-    refusal.map_or(Ok(()), |error| Err(ApiError::from_proto(&error)))
-}
-
-/// Moves a queue, except in the partitions where its workers in this cluster have come at least as far.
-async fn move_queue(
-    link: Link<'_>,
-    id: &str,
-    offsets: &[v1::OffsetToCommit],
-    stage: MirroredOffsets,
-) -> Result<(), ApiError> {
-    let own = own_groups::queue_partitions(link, id).await?;
-    let worked_on = own.iter().filter(|one| one.accepted_total.unwrap_or(0) > 0 || one.dead_total > 0);
-    let reached = BTreeMap::from_iter(worked_on.map(|one| ((&one.topic, one.partition), one.start_offset)));
-    let image = link.image();
-    let is_due = |one: &&v1::OffsetToCommit| {
-        let origin = image.topic(&one.topic).and_then(|topic| topic.unpromoted_mirror());
-        origin.is_some_and(|origin| (origin.phase == Phase::Copying) == (stage == MirroredOffsets::Running))
-            && reached.get(&(&one.topic, one.partition)).is_none_or(|start| *start < Some(one.offset))
-    };
-    let new = |one: &v1::OffsetToCommit| v1::NewOffset {
-        topic: one.topic.clone(),
-        partition: one.partition,
-        offset: one.offset,
-    };
-    for some in Vec::from_iter(offsets.iter().filter(is_due).map(new)).chunks(OFFSETS_PER_COMMIT) {
-        own_groups::reset(link, id, v1::GroupKind::Queue, some.to_vec()).await?;
-    }
-    let is_ahead =
-        |one: &v1::OffsetToCommit| reached.get(&(&one.topic, one.partition)) > Some(&Some(one.offset));
-    if stage == MirroredOffsets::Final && offsets.iter().any(is_ahead) {
-        return Err(ApiError::new(ErrorCode::OffsetConflict, "the queue has come further here"));
-    }
-    Ok(())
 }

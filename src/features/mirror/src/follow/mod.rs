@@ -1,6 +1,6 @@
-//! The first active broker's part of a mirror: everything but the records.
+//! The elected broker's part of a mirror: everything but the records.
 
-mod barrier;
+pub mod ends;
 mod failback;
 pub mod groups;
 mod own_groups;
@@ -9,22 +9,23 @@ pub mod rules;
 pub mod schemas;
 pub mod topics;
 
-pub use barrier::Ends;
-
 use crate::Mirrors;
 use crate::problem::{Findings, Problem};
-use crate::source::{Source, View};
+use crate::source::{SourceCluster, View};
 use crate::status::Following;
 use crate::tasks::Task;
-use barrier::CatchUps;
+use ends::CatchUps;
 use groups::{Committer, SourceGroup};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_cluster_logs::logs::Isolation;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::mirror::MirrorSpec;
-use thalweg_core::planted::{Bug, planted};
+use thalweg_cluster_logs::problems::ProblemKind;
+use thalweg_cluster_tasks::{ClusterTask, DEFAULT_TOLERANCE, Demand, TaskSpec, elected};
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::mirror::{MirrorChange, MirrorSpec, SOURCE_BROKERS_LEVEL};
+use thalweg_offset_import::{LogEnds, OutputPresent};
 use thalweg_proto::internal::v1::MirroredOffsets;
+use thalweg_types::planted::{Bug, planted};
 use tokio::time::{Instant, sleep};
 
 /// The shortest pause between two rounds.
@@ -33,6 +34,8 @@ const MIN_PAUSE: Duration = Duration::from_millis(500);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 /// The time between two looks at settings, schemas, access rules and promoted topics.
 const SLOW_INTERVAL: Duration = Duration::from_secs(3);
+/// The most addresses of a source that the metadata holds.
+const MAX_STORED_ADDRESSES: usize = 32;
 
 /// One mirror, with the connections to its source.
 #[derive(Clone, Copy)]
@@ -40,12 +43,12 @@ pub struct Link<'a> {
     pub mirrors: &'a Mirrors,
     pub name: &'a str,
     pub spec: &'a MirrorSpec,
-    pub source: &'a Source,
+    pub source: &'a SourceCluster,
 }
 
 impl Link<'_> {
     pub fn image(&self) -> Arc<MetadataImage> {
-        self.mirrors.engine.metadata.snapshot()
+        self.mirrors.context.metadata.snapshot()
     }
 
     /// Whether the mirror is neither paused nor promoted.
@@ -57,26 +60,33 @@ impl Link<'_> {
     }
 }
 
-/// Does the work whenever this is the first active broker. Never ends.
+/// Runs the cluster's task for one mirror. Never ends.
 pub async fn run(task: &Task) {
-    let engine = &task.mirrors.engine;
-    let is_first =
-        || engine.metadata.image().active_brokers().next().is_some_and(|first| first.id == engine.me);
-    let mut versions = engine.metadata.watch();
-    loop {
-        if !is_first() {
-            *task.status.following.lock() = None;
-            let _ = versions.wait_for(|_| is_first()).await;
-        }
-        task.status.following.lock().get_or_insert_with(Following::new);
-        let source = Source::new(&task.mirrors.dialer, &task.spec);
-        let link = Link { mirrors: &task.mirrors, name: &task.name, spec: &task.spec, source: &source };
-        tokio::select! {
-            () = follow_topics_and_groups(task, link) => {}
-            () = follow_the_rest(task, link) => {}
-            _ = async { versions.wait_for(|_| !is_first()).await.is_ok() } => {}
-        }
+    let Task { mirrors, name, spec, status } = task;
+    let cluster_task = &mirrors.tasks.add(TaskSpec {
+        name: format!("mirror {name}"),
+        kind: ProblemKind::Mirror,
+        consequence: format!("mirror {name}: new topics and group offsets are not copied"),
+        remedy: "see docs/runbooks/cluster-tasks.md",
+        tolerance: DEFAULT_TOLERANCE,
+        settings: BTreeMap::new(),
+    });
+    let work = || async move {
+        status.following.lock().get_or_insert_with(Following::new);
+        let source = SourceCluster::of_mirror(mirrors, name, spec);
+        let link = Link { mirrors, name, spec, source: &source };
+        tokio::join!(
+            follow_topics_and_groups(task, link, cluster_task),
+            follow_the_rest(task, link),
+            follow_brokers(link)
+        );
+    };
+    let forget = || *status.following.lock() = None;
+    // The status outlives a change of the mirror, which restarts this function.
+    if elected(&mirrors.context.metadata.snapshot()) != Some(mirrors.context.me) {
+        forget();
     }
+    cluster_task.run(|_| Demand::Continuous, work, forget).await;
 }
 
 fn publish(task: &Task, work: &'static str, findings: Findings) {
@@ -96,7 +106,7 @@ struct PendingOffsets {
     /// `None` if some groups could not be read. Their offsets then grow older.
     read_at: Option<Instant>,
     groups: Vec<SourceGroup>,
-    ends: Ends,
+    ends: LogEnds,
 }
 
 /// The state between two rounds of [`follow_topics_and_groups`].
@@ -108,7 +118,7 @@ struct Rounds {
 }
 
 /// Never ends.
-async fn follow_topics_and_groups(task: &Task, link: Link<'_>) {
+async fn follow_topics_and_groups(task: &Task, link: Link<'_>, cluster_task: &ClusterTask<'_>) {
     let mut rounds = Rounds::default();
     loop {
         let begun = Instant::now();
@@ -116,7 +126,7 @@ async fn follow_topics_and_groups(task: &Task, link: Link<'_>) {
             // This needs no source, so offsets that were read before an outage still arrive.
             rounds.commit_if_reached(task, link).await;
             let findings = rounds.read(task, link).await.unwrap_or_else(Findings::from);
-            if findings.problems.iter().any(|problem| !problem.is_lasting) {
+            if findings.problems.iter().any(|problem| !problem.is_permanent) {
                 link.source.ask_another();
             }
             publish(task, "topics", findings);
@@ -126,6 +136,8 @@ async fn follow_topics_and_groups(task: &Task, link: Link<'_>) {
                 .into_iter()
                 .for_each(|work| publish(task, work, Findings::default()));
         }
+        // The status of the mirror has the problems of the round.
+        cluster_task.end_attempt(&Ok::<(), String>(()));
         pause(begun, MIN_PAUSE).await;
     }
 }
@@ -146,14 +158,17 @@ impl Rounds {
             None
         };
         let view = topics::view_all(link).await?;
-        let topics::Discovery { mut findings, is_complete } = topics::discover(link, &view).await;
-        let (ends, missing) = Ends::of_mirror(link, &view).await;
-        let is_complete = is_complete && missing.is_empty();
+        let mut findings = topics::discover(link, &view).await;
+        if findings.problems.iter().any(|problem| problem.is_permanent) {
+            findings.notes.push("group offsets wait until all topics are copied or excluded".to_owned());
+        }
+        let (ends, missing) = ends::of_mirror(link, &view).await;
         findings.problems.extend(missing);
+        let is_complete = findings.problems.is_empty();
         findings.ok(self.catch_ups.note(link, &ends).await);
 
         self.pending.take_if(|pending| !ends.has_topics_of(&pending.ends));
-        if let Some(groups) = groups.filter(|_| is_complete) {
+        if is_complete && let Some(groups) = groups {
             self.pending = Some(PendingOffsets { read_at, groups, ends });
         }
         Ok(findings)
@@ -161,12 +176,13 @@ impl Rounds {
 
     async fn commit_if_reached(&mut self, task: &Task, link: Link<'_>) {
         let Some(pending) = &self.pending else { return };
-        let behind = pending.ends.behind(link.mirrors, Isolation::ReadCommitted).await;
-        if !behind.is_empty() && !planted(Bug::MirrorOffsetsAhead) {
-            return;
-        }
-        let (_, findings) =
-            self.committer.commit(link, &pending.groups, &pending.ends, MirroredOffsets::Running).await;
+        let output = match link.mirrors.offsets.output_present(&pending.ends).await {
+            Some(output) => output,
+            None if planted(Bug::MirrorOffsetsAhead) => OutputPresent::CHECKED_BY_CALLER,
+            None => return,
+        };
+        let stage = MirroredOffsets::Running;
+        let (_, findings) = self.committer.commit(link, &pending.groups, &pending.ends, stage, output).await;
         if let Some(following) = &mut *task.status.following.lock()
             && findings.problems.is_empty()
         {
@@ -201,9 +217,28 @@ async fn follow_the_rest(task: &Task, link: Link<'_>) {
         }
         // A source that is switched off after a migration is no problem.
         if !is_active && !promoted::must_fence(&link.image(), link.name) {
-            findings.problems.retain(|problem| problem.is_lasting);
+            findings.problems.retain(|problem| problem.is_permanent);
         }
         publish(task, "rest", findings);
+        pause(begun, SLOW_INTERVAL).await;
+    }
+}
+
+/// Stores the addresses of the source's brokers, also during a pause. Never ends. The other loops report failures.
+async fn follow_brokers(link: Link<'_>) {
+    loop {
+        let begun = Instant::now();
+        if link.image().feature_level() >= SOURCE_BROKERS_LEVEL
+            && let Ok(view) = link.source.view(Some(&[])).await
+        {
+            let addresses = Vec::from_iter(view.metadata.brokers.into_values().take(MAX_STORED_ADDRESSES));
+            if !addresses.is_empty() && addresses != link.source.stored_addresses() {
+                let list = addresses.join(", ");
+                if link.mirrors.change(link.name, MirrorChange::SetSourceBrokers(addresses)).await.is_ok() {
+                    tracing::info!(mirror = link.name, "stored the source's brokers: {list}");
+                }
+            }
+        }
         pause(begun, SLOW_INTERVAL).await;
     }
 }

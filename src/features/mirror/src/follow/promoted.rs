@@ -1,17 +1,18 @@
 //! Fences the sources of promoted topics, and reports the records that these have taken meanwhile.
 
 use super::topics::{is_gone, read_settings, source_of};
-use super::{Ends, Link};
+use super::{Link, ends};
 use crate::problem::{Findings, Problem};
 use crate::source::View;
 use crate::spec::wants_topic;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_core::metadata::features::MIRROR_LEVEL;
-use thalweg_core::metadata::mirror::{Phase, Promotion, REPLACED_BY, Successor, TopicChange};
-use thalweg_core::metadata::{MetadataImage, TopicImage};
-use thalweg_core::{Offset, Timestamp};
 use thalweg_kafka::source::{self as wire, Bound, Code};
+use thalweg_metadata::mirror::{Phase, Promotion, TopicChange};
+use thalweg_metadata::{MetadataImage, TopicImage};
+use thalweg_offset_import::LogEnds;
+use thalweg_types::successor::{REPLACED_BY, Successor};
+use thalweg_types::{Offset, Timestamp};
 
 /// The most topics that one request fences.
 const FENCES_PER_REQUEST: usize = 200;
@@ -70,7 +71,7 @@ pub async fn watch(link: Link<'_>, view: &View) -> Findings {
         let message = format!("topic {} is not fenced, because the source {what}", topic.name);
         // Only a mirror that has ended can be deleted, which ends the problem.
         if has_another && mirror.is_some() {
-            findings.problems.push(Problem::lasting(message));
+            findings.problems.push(Problem::permanent(message));
         } else {
             findings.notes.push(message);
         }
@@ -83,10 +84,10 @@ pub async fn watch(link: Link<'_>, view: &View) -> Findings {
             .problems
             .extend(problems.into_iter().map(|problem| problem.about("the source is not fenced")));
     }
-    let (ends, _) = Ends::read(link, view, &others, Bound::End).await;
+    let (ends, _) = ends::of_topics(link, view, &others, Bound::End).await;
     for topic in &others {
         if let Some(text) = left_behind(topic, &ends) {
-            findings.problems.push(Problem::lasting(format!("topic {}: {text}", topic.name)));
+            findings.problems.push(Problem::permanent(format!("topic {}: {text}", topic.name)));
         }
     }
     if let Some(mirror) = mirror {
@@ -98,7 +99,7 @@ pub async fn watch(link: Link<'_>, view: &View) -> Findings {
                 && !mirror.promoted.contains(name.as_str())
             {
                 let message = format!("the source has a topic {name} that was not copied, and is not fenced");
-                findings.problems.push(Problem::lasting(message));
+                findings.problems.push(Problem::permanent(message));
             }
         }
     }
@@ -115,7 +116,7 @@ async fn fence_late(
     let since = |topic: &TopicImage| promotion(topic).map_or(Timestamp(0), |promotion| promotion.at);
     let fenced = fence(link, view, &topics, since, false).await?;
     topics.retain(|topic| !fenced.failures.contains_key(topic.name.as_str()));
-    let (ends, problems) = Ends::read(link, &fenced.view, &topics, Bound::End).await;
+    let (ends, problems) = ends::of_topics(link, &fenced.view, &topics, Bound::End).await;
     let mut changes = Vec::new();
     for topic in topics.iter().filter(|topic| ends.0.contains_key(topic.name.as_str())) {
         let warning =
@@ -129,7 +130,7 @@ async fn fence_late(
 }
 
 /// Says how much the source has beyond the copy, if anything.
-fn left_behind(topic: &TopicImage, ends: &Ends) -> Option<String> {
+fn left_behind(topic: &TopicImage, ends: &LogEnds) -> Option<String> {
     let copied = promotion(topic)?.ends.iter().copied().chain(std::iter::repeat(Offset::ZERO));
     let source = &ends.0.get(topic.name.as_str())?.offsets;
     let more = source
@@ -189,7 +190,7 @@ pub async fn fence(
             // If it names this cluster, a copy that was set aside has fenced it.
             Ok(Some(known)) if known.cluster != cluster => {
                 let message = format!("cluster {} has replaced it already", known.cluster);
-                fail(topic.name.as_str(), Problem::lasting(message));
+                fail(topic.name.as_str(), Problem::permanent(message));
             }
             Ok(_) => {
                 let successor = Successor { cluster: cluster.clone(), topic: topic.id, since: since(topic) };
@@ -204,7 +205,7 @@ pub async fn fence(
             match response.remove(*name) {
                 Some(Ok(())) => {}
                 Some(Err(code)) => fail(name, refusal(name, value, code)),
-                None => fail(name, Problem::passing("the source has not answered")),
+                None => fail(name, Problem::transient("the source has not answered")),
             }
         }
     }
@@ -214,7 +215,7 @@ pub async fn fence(
             match successor {
                 Ok(Some(known)) if known.topic == topic.id => {}
                 Ok(_) => {
-                    fail(topic.name.as_str(), Problem::passing("the source does not show its fence yet"))
+                    fail(topic.name.as_str(), Problem::transient("the source does not show its fence yet"))
                 }
                 Err(problem) => fail(topic.name.as_str(), problem),
             }
@@ -236,8 +237,8 @@ async fn read_successors(
 /// Says what to do if the source refuses to give a topic's fence this value.
 fn refusal(name: &str, value: &str, code: Code) -> Problem {
     let message = format!(
-        "{code}. The source needs feature level {MIRROR_LEVEL}, and the mirror's user needs alter-configs. Or run \
+        "{code}. The source needs feature level 19, and the mirror's user needs alter-configs. Or run \
          there: thalweg topic alter {name} --config {REPLACED_BY}={value}"
     );
-    Problem { message, is_lasting: code.is_denial() || code.is_refused_setting() }
+    Problem { message, is_permanent: code.is_denial() || code.is_refused_setting() }
 }

@@ -4,14 +4,14 @@ use super::Link;
 use crate::problem::{Findings, Problem};
 use crate::source::View;
 use std::collections::BTreeSet;
-use thalweg_core::access::MAX_ACCESS_CHANGES;
-use thalweg_core::metadata::mirror::MirrorChange;
 use thalweg_kafka::source::{self as wire, Code};
+use thalweg_metadata::mirror::MirrorChange;
+use thalweg_types::access::MAX_ACCESS_CHANGES;
 
 /// Adds the source's rules, and removes those that the mirror has added and the source no longer has.
 pub async fn copy(link: Link<'_>, view: &View) -> Result<Findings, Problem> {
     let acls = match link.source.call(&view.address, &wire::describe_acls()).await? {
-        Err(Code::SECURITY_DISABLED) => return Err(Problem::lasting("the source has no access control")),
+        Err(Code::SECURITY_DISABLED) => return Err(Problem::permanent("the source has no access control")),
         acls => acls?,
     };
     let mut findings = Findings::default();
@@ -19,7 +19,7 @@ pub async fn copy(link: Link<'_>, view: &View) -> Result<Findings, Problem> {
     for acl in acls {
         match acl.rule {
             Ok(rule) => _ = wanted.insert(rule),
-            Err(why) if acl.is_denial => findings.problems.push(Problem::lasting(format!(
+            Err(why) if acl.is_denial => findings.problems.push(Problem::permanent(format!(
                 "no access rule that allows is copied, because one that denies cannot be: {why}"
             ))),
             Err(why) => findings.notes.push(format!("an access rule is not copied: {why}")),

@@ -5,13 +5,13 @@ use crate::own_caller;
 use crate::problem::{Findings, Problem};
 use crate::source::{View, positions};
 use std::time::Duration;
-use thalweg_core::batch::{BatchError, BatchIter};
-use thalweg_core::config::catalogue::MAX_MESSAGE_BYTES;
-use thalweg_core::metadata::shards::SCHEMAS_TOPIC;
-use thalweg_core::{Offset, TopicId};
 use thalweg_kafka::source::{self as wire, Bound, Code, SourceTopic};
 use thalweg_runtime::blocking;
-use thalweg_schema::{RegistryFormat, SourceRegistry};
+use thalweg_schema_rules::{RegistryFormat, SourceRegistry};
+use thalweg_types::batch::{BatchError, BatchIter};
+use thalweg_types::config::catalogue::MAX_MESSAGE_BYTES;
+use thalweg_types::internal_topics::SCHEMAS_TOPIC;
+use thalweg_types::{Offset, TopicId};
 use tokio::time::Instant;
 
 /// The usual topic of Confluent's registry.
@@ -48,7 +48,7 @@ impl Reader {
             return missing(link, &view, &names);
         };
         if topic.partitions.len() > 1 {
-            return Err(Problem::lasting(format!("{name} has several partitions, so it is no registry")));
+            return Err(Problem::permanent(format!("{name} has several partitions, so it is no registry")));
         }
         if topic.id != self.topic {
             *self = Reader { topic: topic.id, ..Reader::default() };
@@ -64,7 +64,7 @@ impl Reader {
         }
         let problems = self.copied.iter().flat_map(|(.., problems)| problems).chain(&self.unreadable);
         let problems =
-            problems.map(|text| Problem::lasting(wire::shown(text)).about("a schema is not copied"));
+            problems.map(|text| Problem::permanent(wire::shown(text)).about("a schema is not copied"));
         Ok(Findings { problems: problems.collect(), notes: Vec::new() })
     }
 
@@ -88,7 +88,7 @@ impl Reader {
             self.next = self.next.max(bound(Bound::Start).await?);
         }
         let Some(at) = positions(name, topic).next() else { return Ok(()) };
-        let leader = view.leader(&at).ok_or_else(|| Problem::passing(format!("{name} has no leader")))?;
+        let leader = view.leader(&at).ok_or_else(|| Problem::transient(format!("{name} has no leader")))?;
         while self.next < end {
             let mut response =
                 link.source.call(leader, &wire::fetch(&[(at, self.next)], FETCH_BYTES, FETCH_WAIT)).await??;
@@ -97,11 +97,11 @@ impl Reader {
             let mut next = self.clone();
             let applied =
                 blocking::run(move || next.apply(format, &batches.unwrap_or_default()).map(|()| next)).await;
-            let next = applied.map_err(|error| Problem::passing(error.to_string()))?;
+            let next = applied.map_err(|error| Problem::transient(error.to_string()))?;
             let next =
-                next.map_err(|error| Problem::passing(format!("{name} has a damaged batch: {error}")))?;
+                next.map_err(|error| Problem::transient(format!("{name} has a damaged batch: {error}")))?;
             if next.next == self.next {
-                return Err(Problem::passing(format!("the source sends no records of {name}")));
+                return Err(Problem::transient(format!("the source sends no records of {name}")));
             }
             *self = next;
         }
@@ -140,7 +140,7 @@ fn missing(link: Link<'_>, view: &View, names: &[&str]) -> Result<Findings, Prob
     let names = names.join(" or ");
     match errors.into_iter().find(|code| *code != Code::UNKNOWN_TOPIC) {
         None if link.spec.schemas_topic.is_none() => Ok(Findings::default()),
-        None => Err(Problem::lasting(format!("the source has no topic {names}"))),
+        None => Err(Problem::permanent(format!("the source has no topic {names}"))),
         // The source does not tell whether the topic exists.
         Some(code) if code.is_denial() && link.spec.schemas_topic.is_none() => {
             let note =

@@ -8,14 +8,13 @@ use crate::spec::wants_topic;
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_core::config::{self, ConfigKey, Overrides};
-use thalweg_core::metadata::TopicImage;
-use thalweg_core::metadata::command::{CreateTopic, PlacementSpec};
-use thalweg_core::metadata::mirror::{
-    COPIED_SETTINGS, MirrorChange, Phase, REPLACED_BY, TopicChange, TopicMirror,
-};
-use thalweg_core::{ErrorCode, Offset, TopicId, TopicName};
 use thalweg_kafka::source::{self as wire, Bound, Code, SourceTopic};
+use thalweg_metadata::TopicImage;
+use thalweg_metadata::command::{CreateTopic, PlacementSpec};
+use thalweg_metadata::mirror::{COPIED_SETTINGS, MirrorChange, Phase, TopicChange, TopicMirror};
+use thalweg_types::config::{self, ConfigKey, Overrides};
+use thalweg_types::successor::REPLACED_BY;
+use thalweg_types::{ErrorCode, Offset, TopicId, TopicName};
 
 /// How many topics are created or changed at the same time.
 const PARALLEL_CHANGES: usize = 16;
@@ -24,26 +23,19 @@ const SETTINGS_PER_REQUEST: usize = 500;
 /// A new topic has at least this many replicas, if the cluster has the brokers.
 const MIN_REPLICAS: usize = 3;
 
-/// The result of a look at the source's topics.
-pub struct Discovery {
-    pub findings: Findings,
-    /// Whether this cluster has all topics and partitions that it can have.
-    pub is_complete: bool,
-}
-
 /// The topic that a mirror topic copies.
 pub fn source_of<'a>(topic: &TopicImage, view: &'a View) -> Result<&'a SourceTopic, Problem> {
     match view.metadata.topics.get(topic.name.as_str()) {
         Some(Ok(source)) if topic.mirror.as_ref().is_some_and(|origin| origin.source == source.id) => {
             Ok(source)
         }
-        Some(Ok(source)) => Err(Problem::passing(format!(
+        Some(Ok(source)) => Err(Problem::transient(format!(
             "the source has deleted the topic, and has created another one with the id {}",
             source.id
         ))),
-        Some(Err(Code::UNKNOWN_TOPIC)) => Err(Problem::passing("the source has deleted the topic")),
+        Some(Err(Code::UNKNOWN_TOPIC)) => Err(Problem::transient("the source has deleted the topic")),
         Some(Err(code)) => Err((*code).into()),
-        None => Err(Problem::passing("the source does not list the topic")),
+        None => Err(Problem::transient("the source does not list the topic")),
     }
 }
 
@@ -67,8 +59,8 @@ pub async fn view_all(link: Link<'_>) -> Result<View, Problem> {
     Ok(view)
 }
 
-/// Creates the topics and partitions that this cluster lacks.
-pub async fn discover(link: Link<'_>, view: &View) -> Discovery {
+/// Creates the topics and partitions that this cluster lacks. After any problem, some may still be missing.
+pub async fn discover(link: Link<'_>, view: &View) -> Findings {
     let image = link.image();
     let mut findings = Findings::default();
     let (mut new, mut grown, mut replaced) = (Vec::new(), Vec::new(), Vec::new());
@@ -105,11 +97,8 @@ pub async fn discover(link: Link<'_>, view: &View) -> Discovery {
         findings
             .ok(failback::adopt(link, view, own, source).await.map_err(|problem| problem.about(&own.name)));
     }
-    let is_extended = findings.ok(extend(link, view, &grown).await).is_some();
-    Discovery {
-        is_complete: is_extended && findings.problems.iter().all(|problem| problem.is_lasting),
-        findings,
-    }
+    findings.ok(extend(link, view, &grown).await);
+    findings
 }
 
 async fn extend(
@@ -150,9 +139,9 @@ async fn add(
     settings: &SourceSettings,
     first_offsets: Vec<Offset>,
 ) -> Result<(), Problem> {
-    let name = TopicName::new(name).map_err(|error| Problem::lasting(error.to_string()))?;
+    let name = TopicName::new(name).map_err(|error| Problem::permanent(error.to_string()))?;
     if source.id == TopicId::default() {
-        return Err(Problem::lasting("it has no id at the source"));
+        return Err(Problem::permanent("it has no id at the source"));
     }
     let mut overrides = link.spec.configs.clone();
     overrides.extend(settings.copied(link).0);
@@ -182,14 +171,14 @@ async fn add(
     let change = MirrorChange::AddTopic { topic, origin: Box::new(origin), epochs };
     link.mirrors.change(link.name, change).await.map_err(|error| match error.code {
         // A promotion adds topics too. The next attempt tells whether this one belongs to the mirror.
-        ErrorCode::TopicAlreadyExists => Problem::passing("it was created a moment ago"),
+        ErrorCode::TopicAlreadyExists => Problem::transient("it was created a moment ago"),
         _ => error.into(),
     })
 }
 
 /// The origin of a topic whose copy begins now.
 pub(super) fn origin(link: Link<'_>, source: &SourceTopic) -> TopicMirror {
-    let now = link.mirrors.engine.clock.now();
+    let now = link.mirrors.context.clock.now();
     TopicMirror {
         mirror: link.name.to_owned(),
         source: source.id,
@@ -284,11 +273,11 @@ pub async fn read_settings(
         results.extend(some.iter().map(
             |name| match response.as_mut().map(|response| response.remove(*name)) {
                 Ok(Some(Ok(values))) => Ok(SourceSettings(values)),
-                Ok(Some(Err(code))) if code.is_denial() => Err(Problem::lasting(
+                Ok(Some(Err(code))) if code.is_denial() => Err(Problem::permanent(
                     "at the source, the mirror's user lacks the right to describe its settings",
                 )),
                 Ok(Some(Err(code))) => Err(code.into()),
-                Ok(None) => Err(Problem::passing("the source has not told its settings")),
+                Ok(None) => Err(Problem::transient("the source has not told its settings")),
                 Err(problem) => Err(problem.clone()),
             },
         ));

@@ -4,17 +4,17 @@ use crate::Mirrors;
 use futures_util::{StreamExt, stream};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::batch::placed;
-use thalweg_core::metadata::mirror::Phase;
-use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{LeaderEpoch, Offset, ProducerEpoch, TopicId};
-use thalweg_partition::replicas::{Lookup, Partition};
+use thalweg_cluster_logs::local::partitions::Partition;
+use thalweg_metadata::mirror::Phase;
 use thalweg_partition::{ReadBound, copy};
 use thalweg_proto::internal::v1::{
     CloseMirrorPartitionsRequest, CloseMirrorPartitionsResponse, ClosedMirrorPartition,
 };
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::blocking;
+use thalweg_types::batch::placed;
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{LeaderEpoch, Offset, ProducerEpoch, TopicId};
 use tokio::time::{Instant, timeout_at};
 
 /// How long a call waits for the metadata and the replicas.
@@ -31,15 +31,15 @@ pub async fn close_here(
 ) -> Result<CloseMirrorPartitionsResponse, ApiError> {
     let until = Instant::now() + WAIT_TIME;
     mirrors.local.wait_applied(request.metadata_version, until).await?;
-    let image = mirrors.engine.metadata.snapshot();
+    let image = mirrors.context.metadata.snapshot();
     let ids = request.topic_ids.iter().filter_map(|id| id[..].try_into().ok().map(TopicId));
     let mut closings = Vec::new();
     for topic in ids.filter_map(|id| image.topic_by_id(id)) {
         let Some(Phase::Promoting { epoch, .. }) = topic.mirror.as_ref().map(|origin| &origin.phase) else {
             continue;
         };
-        for (index, _) in topic.partitions().filter(|(_, state)| state.leader == mirrors.engine.me) {
-            if let Lookup::Found(partition) = mirrors.engine.replicas.find(topic.name.as_str(), index) {
+        for (index, _) in topic.partitions().filter(|(_, state)| state.leader == mirrors.context.me) {
+            if let Some(partition) = mirrors.local.partitions.find(topic.name.as_str(), index) {
                 closings.push(timeout_at(until, close_one(mirrors, partition, *epoch, request.abort)));
             }
         }
@@ -97,13 +97,13 @@ async fn abort_open(
             keeps_epoch: false,
             began_after: None,
         };
-        markers.push(placed(&marker.encode(mirrors.engine.clock.now()), end.advance(place), epoch));
+        markers.push(placed(&marker.encode(mirrors.context.clock.now()), end.advance(place), epoch));
         tracing::warn!(partition = %partition.topic_partition(), producer = %marker.producer_id, "a promotion aborts a transaction");
     }
     if markers.is_empty() {
         return Ok(());
     }
-    copy::append(&mirrors.engine, partition, epoch, markers).await
+    mirrors.local.partitions.append_copies(partition, epoch, markers).await
 }
 
 /// The transactions that the markers from `from` to `end` have aborted. They are read from the log, because an

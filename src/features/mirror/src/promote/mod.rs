@@ -7,16 +7,16 @@ pub use close::close_here;
 
 use crate::follow::Link;
 use crate::problem::{Problem, shortened};
-use crate::source::Source;
+use crate::source::SourceCluster;
 use crate::{Mirrors, describe, find, own_caller, peer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::metadata::mirror::{AbortedTransaction, MirrorChange, Promotion, TopicChange};
-use thalweg_core::metadata::{MetadataImage, TopicImage};
-use thalweg_core::{Offset, PartitionId, ProducerId, Timestamp, TopicId};
+use thalweg_metadata::mirror::{AbortedTransaction, MirrorChange, Promotion, TopicChange};
+use thalweg_metadata::{MetadataImage, TopicImage};
 use thalweg_proto::internal::v1::{CloseMirrorPartitionsRequest, ClosedMirrorPartition};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::{Offset, PartitionId, ProducerId, Timestamp, TopicId};
 use tokio::time::{Instant, sleep};
 
 /// How long a call waits for one condition before it reports what it waits for.
@@ -40,7 +40,7 @@ pub async fn promote(
         return Err(ApiError::invalid(format!("topics[{index}]"), format!("the mirror has no topic {name}")));
     }
     let before = describe::describe_one(mirrors, &image, &request.name, mirror).await;
-    let source = Source::new(&mirrors.dialer, &mirror.spec);
+    let source = SourceCluster::of_mirror(mirrors, &request.name, &mirror.spec);
     let link = Link { mirrors, name: &request.name, spec: &mirror.spec, source: &source };
     let selection = Selection(request.topics.iter().map(String::as_str).collect());
 
@@ -54,7 +54,7 @@ pub async fn promote(
         let result = planned::promote(link, &selection, &before, request.dry_run, &mut response).await;
         // A dry run creates no topic and copies no schema, so it relies on what the last attempts have found.
         let known = before.problems.first().filter(|_| request.dry_run && selection.is_all());
-        result.and_then(|()| known.map_or(Ok(()), |problem| Err(Problem::lasting(problem))))
+        result.and_then(|()| known.map_or(Ok(()), |problem| Err(Problem::permanent(problem))))
     };
     // Applications that stay at the source may register more schemas there.
     if mirror.spec.copies_schemas
@@ -72,7 +72,7 @@ pub async fn promote(
             }
         }
         Ok(()) => {}
-        Err(problem) if problem.is_lasting => return Err(problem.into()),
+        Err(problem) if problem.is_permanent => return Err(problem.into()),
         Err(problem) => response.waiting_for = problem.message,
     }
 
@@ -169,7 +169,7 @@ async fn forced(
     if is_dry_run {
         return Ok(());
     }
-    let at = link.mirrors.engine.clock.now();
+    let at = link.mirrors.context.clock.now();
     let topics = selection.unpromoted(link);
     change_all(link, &topics, TopicChange::Stop { is_forced: true }).await?;
     let (closed, result) = close(link, &topics, true).await;
@@ -210,7 +210,7 @@ async fn close(link: Link<'_>, topics: &[Arc<TopicImage>], abort: bool) -> (Clos
                 "topic {} has a partition without a leader or without enough replicas here",
                 first.name
             );
-            return (closed, Err(Problem::passing(message)));
+            return (closed, Err(Problem::transient(message)));
         }
         open = left.iter().map(|topic| topic.id).collect();
         sleep(POLL_INTERVAL).await;

@@ -10,19 +10,20 @@ use super::{Closed, POLL_INTERVAL, Selection, WAIT_TIME, change_all, close, fini
 use crate::count;
 use crate::follow::groups::{self, Committer, SourceGroup};
 use crate::follow::promoted::{Fenced, can_fence, fence};
-use crate::follow::{self, Ends, Link, schemas, topics};
+use crate::follow::{self, Link, ends, schemas, topics};
 use crate::problem::Problem;
 use crate::source::{View, positions};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::logs::Isolation;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::TopicImage;
-use thalweg_core::metadata::mirror::{Phase, TopicChange};
-use thalweg_core::{LeaderEpoch, Offset};
 use thalweg_kafka::source::{self as wire, Bound};
+use thalweg_metadata::TopicImage;
+use thalweg_metadata::mirror::{Phase, TopicChange};
+use thalweg_offset_import::{LogEnds, OutputPresent};
 use thalweg_proto::internal::v1::MirroredOffsets;
 use thalweg_proto::v1;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::{LeaderEpoch, Offset};
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// A source that cannot be fenced must take no write for this long.
@@ -43,10 +44,10 @@ pub(super) async fn promote(
         let mut stopped = selection.unpromoted(link);
         stopped.retain(|topic| topic.mirror.as_ref().is_some_and(|origin| origin.phase != Phase::Copying));
         change_all(link, &stopped, TopicChange::Resume).await?;
-        let mut findings = topics::discover(link, &view).await.findings;
+        let mut findings = topics::discover(link, &view).await;
         if !selection.is_all() {
             // These are about other topics.
-            findings.problems.retain(|problem| !problem.is_lasting);
+            findings.problems.retain(|problem| !problem.is_permanent);
         }
         findings.extend(follow::copy_the_rest(link, &view, &mut schemas).await);
         response.notes.extend(findings.into_notes()?);
@@ -57,13 +58,13 @@ pub(super) async fn promote(
             "the source has deleted topic {}; delete it here, or promote it with --force",
             topic.name
         );
-        return Err(Problem::lasting(message));
+        return Err(Problem::permanent(message));
     }
     // The ends of the logs do not show every problem, such as damaged records before them.
     if let Some(topic) =
         before.topics.iter().find(|one| selection.has_name(&one.name) && !one.problem.is_empty())
     {
-        return Err(Problem::passing(&topic.problem));
+        return Err(Problem::transient(&topic.problem));
     }
     let (fenceable, others): (Vec<_>, Vec<_>) = topics.iter().cloned().partition(|topic| can_fence(topic));
     let first_ends = read_ends(link, &view, &topics, Bound::End).await?;
@@ -92,7 +93,7 @@ pub(super) async fn promote(
         return Ok(());
     }
 
-    let at = link.mirrors.engine.clock.now();
+    let at = link.mirrors.context.clock.now();
     let view = fence_all(link, view, &fenceable, false).await?;
     let ends = wait_for_transactions(link, &view, &topics).await?;
     wait_for_copy(link, &ends).await?;
@@ -108,7 +109,7 @@ pub(super) async fn promote(
 
 fn check_states(link: Link<'_>, topics: &[Arc<TopicImage>]) -> Result<(), Problem> {
     if link.image().mirrors().get(link.name).is_some_and(|mirror| mirror.pause.is_some()) {
-        return Err(Problem::lasting("the mirror is paused; resume it, or promote it with --force"));
+        return Err(Problem::permanent("the mirror is paused; resume it, or promote it with --force"));
     }
     for topic in topics {
         let why = match topic.mirror.as_ref().map(|origin| &origin.phase) {
@@ -120,7 +121,7 @@ fn check_states(link: Link<'_>, topics: &[Arc<TopicImage>]) -> Result<(), Proble
             }
             _ => continue,
         };
-        return Err(Problem::lasting(why).about(format_args!("topic {}", topic.name)));
+        return Err(Problem::permanent(why).about(format_args!("topic {}", topic.name)));
     }
     Ok(())
 }
@@ -133,7 +134,7 @@ async fn fence_all(
     is_dry_run: bool,
 ) -> Result<View, Problem> {
     if !topics.is_empty() {
-        let now = link.mirrors.engine.clock.now();
+        let now = link.mirrors.context.clock.now();
         let fenced = fence(link, &view, topics, |_| now, is_dry_run).await.and_then(Fenced::into_whole);
         let fenced = fenced.map_err(|problem| problem.about("the source cannot be fenced"))?;
         view.metadata.topics.extend(fenced.metadata.topics);
@@ -147,13 +148,13 @@ async fn read_ends(
     view: &View,
     topics: &[Arc<TopicImage>],
     bound: Bound,
-) -> Result<Ends, Problem> {
+) -> Result<LogEnds, Problem> {
     let until = Instant::now() + WAIT_TIME / 2;
     loop {
-        let (ends, problems) = Ends::read(link, view, topics, bound).await;
+        let (ends, problems) = ends::of_topics(link, view, topics, bound).await;
         match problems.into_iter().next() {
             None => return Ok(ends),
-            Some(problem) if problem.is_lasting || Instant::now() >= until => return Err(problem),
+            Some(problem) if problem.is_permanent || Instant::now() >= until => return Err(problem),
             Some(_) => sleep(POLL_INTERVAL).await,
         }
     }
@@ -164,23 +165,23 @@ async fn wait_for_transactions(
     link: Link<'_>,
     view: &View,
     topics: &[Arc<TopicImage>],
-) -> Result<Ends, Problem> {
+) -> Result<LogEnds, Problem> {
     let until = Instant::now() + WAIT_TIME;
     loop {
         let stable = read_ends(link, view, topics, Bound::StableEnd).await?;
         let ends = read_ends(link, view, topics, Bound::End).await?;
         let Some(name) = stable.first_below(&ends) else { return Ok(ends) };
         if Instant::now() >= until {
-            return Err(Problem::passing(format!("a transaction is open in topic {name} at the source")));
+            return Err(Problem::transient(format!("a transaction is open in topic {name} at the source")));
         }
         sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn wait_for_copy(link: Link<'_>, ends: &Ends) -> Result<(), Problem> {
+async fn wait_for_copy(link: Link<'_>, ends: &LogEnds) -> Result<(), Problem> {
     let until = Instant::now() + WAIT_TIME;
     loop {
-        let behind = ends.behind(link.mirrors, Isolation::ReadUncommitted).await;
+        let behind = link.mirrors.offsets.behind(ends, Isolation::ReadUncommitted).await;
         let Some((name, lag)) = behind.iter().max_by_key(|(_, lag)| **lag) else { return Ok(()) };
         if Instant::now() >= until {
             let others = if behind.len() > 1 {
@@ -188,16 +189,16 @@ async fn wait_for_copy(link: Link<'_>, ends: &Ends) -> Result<(), Problem> {
             } else {
                 String::new()
             };
-            return Err(Problem::passing(format!("topic {name} lacks {lag} offsets{others}")));
+            return Err(Problem::transient(format!("topic {name} lacks {lag} offsets{others}")));
         }
         sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Fails if a topic of `later` has other ends than before.
-fn check_unmoved(before: &Ends, later: &Ends) -> Result<(), Problem> {
+fn check_unmoved(before: &LogEnds, later: &LogEnds) -> Result<(), Problem> {
     match later.0.iter().find(|(name, topic)| before.0.get(*name) != Some(topic)) {
-        Some((name, _)) => Err(Problem::lasting(format!(
+        Some((name, _)) => Err(Problem::permanent(format!(
             "the source still takes writes to topic {name}; stop its producers or revoke their rights"
         ))),
         None => Ok(()),
@@ -209,7 +210,7 @@ async fn complete(
     link: Link<'_>,
     view: &View,
     topics: &[Arc<TopicImage>],
-    ends: &Ends,
+    ends: &LogEnds,
     schemas: &mut schemas::Reader,
     response: &mut v1::PromoteMirrorResponse,
 ) -> Result<Closed, Problem> {
@@ -221,8 +222,10 @@ async fn complete(
     }
     let (groups, findings) = groups::read(link, view, true).await;
     response.notes.extend(findings.into_notes()?);
+    // The source takes no more writes, and the copy has reached its ends.
+    let output = OutputPresent::CHECKED_BY_CALLER;
     let (group_count, findings) =
-        Committer::default().commit(link, &groups, ends, MirroredOffsets::Final).await;
+        Committer::default().commit(link, &groups, ends, MirroredOffsets::Final, output).await;
     response.notes.extend(findings.into_notes()?);
     response.notes.extend(still_running(&groups, ends));
     response.notes.extend(inexact_queues(&groups, ends));
@@ -255,29 +258,29 @@ async fn check_all_groups_listed(link: Link<'_>, view: &View, groups: &[SourceGr
     if is_offline
         || !again.iter().map(|group| &group.listed.id).eq(groups.iter().map(|group| &group.listed.id))
     {
-        return Err(Problem::passing("the coordinators of the source are changing"));
+        return Err(Problem::transient("the coordinators of the source are changing"));
     }
     Ok(())
 }
 
 /// Checks that each log ends exactly where its source does.
-fn check_ends(ends: &Ends, closed: &Closed) -> Result<(), Problem> {
+fn check_ends(ends: &LogEnds, closed: &Closed) -> Result<(), Problem> {
     for (name, topic) in &ends.0 {
         let own = closed.get(&topic.id).into_iter().flatten().map(|partition| Offset(partition.end));
         // The source has lost records, or an earlier attempt has aborted a transaction here.
         if own.clone().zip(&topic.offsets).any(|(own, end)| own > *end) {
             let message = format!("topic {name} is longer than its source; copy it again, or use --force");
-            return Err(Problem::lasting(message));
+            return Err(Problem::permanent(message));
         }
         if !own.eq(topic.offsets.iter().copied()) {
-            return Err(Problem::passing(format!("topic {name} does not end where its source does")));
+            return Err(Problem::transient(format!("topic {name} does not end where its source does")));
         }
     }
     Ok(())
 }
 
 /// Checks that the source still has the last record of each log. It may have lost records a moment ago.
-async fn compare_logs(link: Link<'_>, view: &View, ends: &Ends, closed: &Closed) -> Result<(), Problem> {
+async fn compare_logs(link: Link<'_>, view: &View, ends: &LogEnds, closed: &Closed) -> Result<(), Problem> {
     check_ends(ends, closed)?;
     let (mut asked, mut own_ends) = (Vec::new(), Vec::new());
     for (name, topic) in &ends.0 {
@@ -291,18 +294,18 @@ async fn compare_logs(link: Link<'_>, view: &View, ends: &Ends, closed: &Closed)
     for (((at, own_epoch), own_end), found) in asked.into_iter().zip(own_ends).zip(found) {
         let (end, epoch) = found?;
         if epoch != own_epoch || end < own_end {
-            return Err(Problem::passing(format!("{}-{} differs from its source", at.topic, at.partition)));
+            return Err(Problem::transient(format!("{}-{} differs from its source", at.topic, at.partition)));
         }
     }
     Ok(())
 }
 
-fn reads_any(group: &SourceGroup, ends: &Ends) -> bool {
+fn reads_any(group: &SourceGroup, ends: &LogEnds) -> bool {
     group.offsets.iter().any(|offset| ends.0.contains_key(&*offset.topic))
 }
 
 /// A note for each group that may commit more at the source.
-fn still_running(groups: &[SourceGroup], ends: &Ends) -> Vec<String> {
+fn still_running(groups: &[SourceGroup], ends: &LogEnds) -> Vec<String> {
     let running = groups.iter().filter(|group| group.listed.has_members && reads_any(group, ends));
     running
         .map(|group| format!("{} still runs at the source; its later commits stay there", group.subject()))
@@ -310,7 +313,7 @@ fn still_running(groups: &[SourceGroup], ends: &Ends) -> Vec<String> {
 }
 
 /// Notes for the queues that may run jobs here which they would not run at the source.
-fn inexact_queues(groups: &[SourceGroup], ends: &Ends) -> Vec<String> {
+fn inexact_queues(groups: &[SourceGroup], ends: &LogEnds) -> Vec<String> {
     let mut notes = Vec::new();
     for queue in groups.iter().filter(|group| group.listed.is_queue) {
         let promoted = queue.offsets.iter().filter(|one| ends.0.contains_key(&*one.topic));

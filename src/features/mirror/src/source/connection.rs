@@ -48,7 +48,7 @@ impl Connection {
         };
         let stream = within(CONNECT_TIME, connecting).await;
         let stream =
-            stream.map_err(|error| Problem::passing(format!("cannot connect to {address}: {error}")))?;
+            stream.map_err(|error| Problem::transient(format!("cannot connect to {address}: {error}")))?;
         let mut connection = Connection {
             address: address.to_owned(),
             stream,
@@ -59,7 +59,7 @@ impl Connection {
         let versions = connection.call(&wire::api_versions()).await.map_err(|problem| {
             // With TLS 1.3, a server refuses a certificate only after the handshake.
             let other = if tls.is_some() { "need another client certificate" } else { "need TLS" };
-            Problem::passing(format!(
+            Problem::transient(format!(
                 "{}; is it a port for Kafka's protocol, and does it {other}?",
                 problem.message
             ))
@@ -82,7 +82,7 @@ impl Connection {
     pub async fn call<T>(&mut self, request: &Request<T>) -> Result<T, Problem> {
         let Some(request) = self.versions.as_ref().map_or(Some(request), |versions| versions.served(request))
         else {
-            return Err(Problem::lasting(format!(
+            return Err(Problem::permanent(format!(
                 "{} does not serve the needed version of {}; a mirror needs Kafka 3.1 or later",
                 self.address,
                 request.name()
@@ -91,7 +91,7 @@ impl Connection {
         let response = within(CALL_TIME, self.exchange(request)).await;
         self.used_at = Instant::now();
         response.map_err(|error| {
-            Problem::passing(format!("{} at {} has failed: {error}", request.name(), self.address))
+            Problem::transient(format!("{} at {} has failed: {error}", request.name(), self.address))
         })
     }
 

@@ -7,14 +7,14 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use ring::{digest, hmac, pbkdf2};
 use std::num::NonZeroU32;
-use thalweg_core::access::{SCRAM_ITERATIONS, ScramMechanism};
-use thalweg_core::metadata::mirror::SourceLogin;
 use thalweg_kafka::source::{self as wire, Code};
+use thalweg_metadata::mirror::SourceLogin;
+use thalweg_types::access::{SCRAM_ITERATIONS, ScramMechanism};
 
 pub async fn log_in(connection: &mut Connection, login: &SourceLogin) -> Result<(), Problem> {
     let SourceLogin { mechanism, user, password } = login;
     let subject = format!("the login with {mechanism} at {}", connection.address());
-    let refused = |code: Code| Problem::lasting(code.to_string()).about(&subject);
+    let refused = |code: Code| Problem::permanent(code.to_string()).about(&subject);
     connection.call(&wire::handshake(mechanism)).await?.map_err(refused)?;
     let Some(mechanism) = ScramMechanism::named(mechanism) else {
         let message = format!("\0{user}\0{password}");
@@ -25,11 +25,11 @@ pub async fn log_in(connection: &mut Connection, login: &SourceLogin) -> Result<
     let challenge =
         connection.call(&wire::authenticate(format!("n,,{first}").into())).await?.map_err(refused)?;
     let Some(answer) = answer(mechanism, password, &nonce, &first, &challenge) else {
-        return Err(Problem::lasting("the broker's challenge is not valid").about(subject));
+        return Err(Problem::permanent("the broker's challenge is not valid").about(subject));
     };
     let last = connection.call(&wire::authenticate(answer.message)).await?.map_err(refused)?;
     if last.split(|byte| *byte == b',').next() != Some(answer.expected.as_bytes()) {
-        return Err(Problem::lasting("the broker does not know the password").about(subject));
+        return Err(Problem::permanent("the broker does not know the password").about(subject));
     }
     Ok(())
 }

@@ -1,31 +1,35 @@
-//! [`Source`]: the cluster that a mirror copies.
+//! [`SourceCluster`]: the cluster that a mirror copies.
 
 mod connection;
 mod login;
 
 pub use connection::Connection;
 
+use crate::Mirrors;
 use crate::problem::Problem;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use thalweg_core::metadata::mirror::{MirrorSpec, SourceLogin};
-use thalweg_core::{LeaderEpoch, Offset, PartitionId};
+use thalweg_cluster_logs::BrokerContext;
 use thalweg_kafka::source::{self as wire, Bound, Located, Metadata, Position, Request, SourceTopic};
+use thalweg_metadata::mirror::{MirrorSpec, SourceLogin};
 use thalweg_runtime::Dialer;
 use thalweg_tls::ForeignTls;
+use thalweg_types::{LeaderEpoch, Offset, PartitionId};
 
 /// The most topics or partitions that one request names. With the longest names, it has less than 1 MiB.
 pub const MAX_NAMED: usize = 2_000;
 
 /// The connections to a source.
-pub struct Source {
+pub struct SourceCluster {
     dialer: Dialer,
     tls: Option<Result<ForeignTls, Problem>>,
     login: Option<SourceLogin>,
     /// The id that the cluster must have. Empty while a mirror is created.
     cluster: String,
     bootstrap: Vec<String>,
+    /// The metadata and the name of the mirror, for its stored addresses. `None` while new settings are tried.
+    mirror: Option<(BrokerContext, String)>,
     /// The addresses to ask for metadata, the preferred one first.
     addresses: Mutex<Vec<String>>,
     /// At most one unused connection for each address.
@@ -67,26 +71,40 @@ pub fn located(response: &Located, at: &Position<'_>) -> Result<(Offset, LeaderE
     match response.get(at.topic).and_then(|topic| topic.get(&at.partition)) {
         Some(Ok((offset, epoch))) if *offset >= Offset::ZERO => Ok((*offset, *epoch)),
         Some(Err(code)) => Err((*code).into()),
-        _ => Err(Problem::passing("the source has not told the offset")),
+        _ => Err(Problem::transient("the source has not told the offset")),
     }
 }
 
-impl Source {
+impl SourceCluster {
     /// Opens no connection yet.
-    pub fn new(dialer: &Dialer, spec: &MirrorSpec) -> Source {
+    pub fn new(dialer: &Dialer, spec: &MirrorSpec) -> SourceCluster {
         let tls = spec.access.tls.as_ref().map(|files| {
             ForeignTls::new(&files.ca, &files.certificate, &files.key)
-                .map_err(|error| Problem::lasting(error.to_string()))
+                .map_err(|error| Problem::permanent(error.to_string()))
         });
-        Source {
+        SourceCluster {
             dialer: dialer.clone(),
             tls,
             login: spec.access.login.clone(),
             cluster: spec.source_cluster.clone(),
             bootstrap: spec.access.bootstrap.clone(),
+            mirror: None,
             addresses: Mutex::new(spec.access.bootstrap.clone()),
             idle: Mutex::default(),
         }
+    }
+
+    /// Like [`SourceCluster::new`], for an existing mirror. It also tries the addresses that the mirror has stored.
+    pub fn of_mirror(mirrors: &Mirrors, name: &str, spec: &MirrorSpec) -> SourceCluster {
+        let mirror = Some((mirrors.context.clone(), name.to_owned()));
+        SourceCluster { mirror, ..SourceCluster::new(&mirrors.dialer, spec) }
+    }
+
+    /// The addresses that the source has last advertised to the elected broker.
+    pub fn stored_addresses(&self) -> Vec<String> {
+        let Some((context, name)) = &self.mirror else { return Vec::new() };
+        let image = context.metadata.snapshot();
+        image.mirrors().get(name).map(|mirror| mirror.source_brokers.clone()).unwrap_or_default()
     }
 
     /// Connects to a broker, logs in, and checks that it belongs to the mirrored cluster.
@@ -102,7 +120,7 @@ impl Source {
                 Some(_) => problem,
             })?;
         if !self.cluster.is_empty() && found.cluster_id != self.cluster {
-            return Err(Problem::lasting(format!(
+            return Err(Problem::permanent(format!(
                 "{address} belongs to cluster {}, and the mirror copies cluster {}",
                 found.cluster_id, self.cluster
             )));
@@ -136,22 +154,27 @@ impl Source {
     /// The metadata of these topics, or of all, from the first broker that answers.
     pub async fn view(&self, topics: Option<&[&str]>) -> Result<View, Problem> {
         let mut failure: Option<Problem> = None;
-        let addresses = self.addresses.lock().clone();
+        let mut addresses = self.addresses.lock().clone();
+        for stored in self.stored_addresses() {
+            if !addresses.contains(&stored) {
+                addresses.push(stored);
+            }
+        }
         for address in addresses {
             match self.view_at(&address, topics).await {
                 Ok(view) => return Ok(view),
                 Err(problem)
-                    if failure.as_ref().is_none_or(|first| problem.is_lasting && !first.is_lasting) =>
+                    if failure.as_ref().is_none_or(|first| problem.is_permanent && !first.is_permanent) =>
                 {
                     failure = Some(problem)
                 }
                 Err(_) => {}
             }
         }
-        Err(failure.unwrap_or_else(|| Problem::lasting("the mirror has no address")))
+        Err(failure.unwrap_or_else(|| Problem::permanent("the mirror has no address")))
     }
 
-    /// Like [`Source::view`], from one broker.
+    /// Like [`SourceCluster::view`], from one broker.
     pub async fn view_at(&self, address: &str, topics: Option<&[&str]>) -> Result<View, Problem> {
         let mut parts = topics.into_iter().flat_map(|names| names.chunks(MAX_NAMED));
         let first = topics.map(|_| parts.next().unwrap_or_default());
@@ -191,7 +214,7 @@ impl Source {
         make: impl Fn(&[(Position<'a>, T)]) -> Request<Located>,
     ) -> Vec<Result<(Offset, LeaderEpoch), Problem>> {
         let mut results =
-            vec![Err(Problem::passing("at the source, the partition has no leader")); wanted.len()];
+            vec![Err(Problem::transient("at the source, the partition has no leader")); wanted.len()];
         let mut by_leader: BTreeMap<&String, Vec<usize>> = BTreeMap::new();
         for (place, (at, _)) in wanted.iter().enumerate() {
             if let Some(address) = view.leader(at) {

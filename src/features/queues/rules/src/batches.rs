@@ -1,8 +1,8 @@
 //! [`StoredBatches`]: where the batches of a partition's log begin and end.
 
-use super::MAX_RECORDS;
 use std::collections::VecDeque;
 use std::ops::Range;
+use thalweg_types::queue::MAX_RECORDS;
 
 /// The most batches that a partition remembers.
 const MAX_BATCHES: usize = 10_000;

@@ -1,20 +1,19 @@
-//! The ways out of the state "dead": a retry, a redrive of the record's letter, and a discard (ADR 57).
+//! The ways out of the state "dead": a retry, a redrive of the record's dead letter, and a discard
+//! (design/queues.md).
 //!
-//! A letter can outlive its record and the record's entry in the list of dead records. So the queue also marks
-//! each record with a letter until the record has ended.
+//! A dead letter can outlive its record and the record's entry in the list of dead records. So the queue also marks
+//! each record with a dead letter until the record has ended.
 
 use super::MAX_DEAD_RANGES;
 use super::marks::{Mark, one_offset};
 use super::partition::{Partition, Step};
-use super::runs::{Run, State};
+use super::runs::{Run, RunState};
 use super::state::{Queue, Time};
-use crate::TopicId;
-use crate::crc32c;
-use crate::group::assignor::TopicIdPartition;
-use crate::planted::{Bug, planted};
 use std::ops::Range;
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::{TopicId, TopicIdPartition, crc32c};
 
-/// The place of a record or of a letter.
+/// The place of a record or of a dead letter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Place {
     /// The partition.
@@ -23,7 +22,7 @@ pub struct Place {
     pub offset: i64,
 }
 
-/// What has become of a record that has a letter.
+/// What has become of a record that has a dead letter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fate {
     /// It is still dead, or dead again.
@@ -36,7 +35,7 @@ pub enum Fate {
     Unknown,
 }
 
-/// A checksum of parts of a letter. Letters store it, so it must never change.
+/// A checksum of parts of a dead letter. Dead letters store it, so it must never change.
 pub fn letter_checksum(parts: &[Option<&[u8]>]) -> u32 {
     parts.iter().fold(0, |checksum, part| {
         let length = part.map_or(u64::MAX, |bytes| bytes.len() as u64);
@@ -65,7 +64,7 @@ impl Queue {
         let listed = self.change(at, now, |partition, step| {
             let listed = partition.replace_all(offsets.clone(), step, is_dead, |_, _| None);
             for gap in partition.gaps(&offsets) {
-                step.close_letters(&gap);
+                step.close_dead_letters(&gap);
             }
             listed
         });
@@ -73,14 +72,14 @@ impl Queue {
     }
 
     /// The number of dead records at these offsets that only a redrive can deliver again.
-    pub fn only_in_letters(&self, at: TopicIdPartition, offsets: &Range<i64>) -> i64 {
+    pub fn only_in_dead_letters(&self, at: TopicIdPartition, offsets: &Range<i64>) -> i64 {
         let Some(partition) = self.partitions.get(&at) else { return 0 };
         let dead = partition.runs.within(offsets.clone()).filter(|(_, run)| is_dead(run));
         let claimed: i64 = dead.map(|(part, _)| self.marks.count((Mark::Claimed, at), &part)).sum();
         claimed + self.unlisted(at, offsets)
     }
 
-    /// What has become of a record that a letter names.
+    /// What has become of a record that a dead letter names.
     pub fn fate(&self, Place { at, offset }: Place) -> Fate {
         let Some(partition) = self.partitions.get(&at) else { return Fate::Unknown };
         if let Some((_, run)) = partition.runs.within(one_offset(offset)).next() {
@@ -99,7 +98,7 @@ impl Queue {
         }
     }
 
-    /// Reserves a dead record for a redrive. Its letter may be written when the queue's changes are durable.
+    /// Reserves a dead record for a redrive. Its dead letter may be written when the queue's changes are durable.
     pub fn claim(&mut self, record: Place) {
         self.marks.insert((Mark::Claimed, record.at), &one_offset(record.offset));
     }
@@ -117,30 +116,31 @@ impl Queue {
         }
     }
 
-    /// Ends the claim on a record whose letter was refused.
+    /// Ends the claim on a record whose dead letter was refused.
     pub fn unclaim(&mut self, record: Place) {
         self.marks.remove((Mark::Claimed, record.at), &one_offset(record.offset));
     }
 
-    /// Notes that a letter was written to its topic. The copy takes the place of the dead record.
-    pub fn redriven(&mut self, letter: Place, record: Option<Place>, now: Time) {
-        if !self.is_handled(letter) {
-            self.marks.insert((Mark::Handled, letter.at), &one_offset(letter.offset));
+    /// Notes that a dead letter was written to its topic. The copy takes the place of the dead record.
+    pub fn redriven(&mut self, dead_letter: Place, record: Option<Place>, now: Time) {
+        if !self.is_handled(dead_letter) {
+            self.marks.insert((Mark::Handled, dead_letter.at), &one_offset(dead_letter.offset));
         }
         if let Some(record) = record {
             self.discard_dead(record.at, one_offset(record.offset), now);
         }
     }
 
-    /// Whether a redrive is done with this letter.
-    pub fn is_handled(&self, letter: Place) -> bool {
-        let handled = (Mark::Handled, letter.at);
-        letter.offset < self.marks.floor(handled).unwrap_or(0) || self.marks.contains(handled, letter.offset)
+    /// Whether a redrive is done with this dead letter.
+    pub fn is_handled(&self, dead_letter: Place) -> bool {
+        let handled = (Mark::Handled, dead_letter.at);
+        dead_letter.offset < self.marks.floor(handled).unwrap_or(0)
+            || self.marks.contains(handled, dead_letter.offset)
     }
 
-    /// Notes that no redrive needs the letters at these offsets. Returns the offset at which the next redrive
-    /// begins, which does not advance past an earlier letter that is still needed.
-    pub fn pass_letters(&mut self, at: TopicIdPartition, offsets: Range<i64>) -> i64 {
+    /// Notes that no redrive needs the dead letters at these offsets. Returns the offset at which the next redrive
+    /// begins, which does not advance past an earlier dead letter that is still needed.
+    pub fn pass_dead_letters(&mut self, at: TopicIdPartition, offsets: Range<i64>) -> i64 {
         let handled = (Mark::Handled, at);
         let floor = self.marks.floor(handled).unwrap_or(0);
         if !offsets.contains(&floor) {
@@ -152,17 +152,17 @@ impl Queue {
     }
 
     /// Forgets the dead-letter topics for which `is_gone` returns `true`.
-    pub fn forget_letter_topics(&mut self, is_gone: impl Fn(TopicId) -> bool) {
+    pub fn forget_dead_letter_topics(&mut self, is_gone: impl Fn(TopicId) -> bool) {
         self.marks.delete(|(mark, at)| mark == Mark::Handled && is_gone(at.topic));
     }
 
     /// Limits the memory for dead letters to `max_words` of 128 offsets each. Returns whether the queue has
     /// forgotten some. Their fate is then [`Fate::Unknown`].
-    pub fn limit_letters(&mut self, max_words: usize) -> bool {
+    pub fn limit_dead_letters(&mut self, max_words: usize) -> bool {
         self.marks.shrink(max_words)
     }
 
-    /// The number of dead records at these offsets that have a letter, and are no longer listed.
+    /// The number of dead records at these offsets that have a dead letter, and are no longer listed.
     fn unlisted(&self, at: TopicIdPartition, offsets: &Range<i64>) -> i64 {
         let Some(partition) = self.partitions.get(&at) else { return 0 };
         partition.gaps(offsets).iter().map(|gap| self.marks.count((Mark::Open, at), gap)).sum()
@@ -170,21 +170,21 @@ impl Queue {
 }
 
 impl Step<'_> {
-    /// Notes that the records at these offsets have a letter.
-    pub(super) fn open_letters(&mut self, offsets: &Range<i64>) {
+    /// Notes that the records at these offsets have a dead letter.
+    pub(super) fn open_dead_letters(&mut self, offsets: &Range<i64>) {
         self.marks.insert((Mark::Open, self.at), offsets);
     }
 
-    /// Notes that the records at these offsets have ended, so that no redrive writes their letters.
-    pub(super) fn close_letters(&mut self, offsets: &Range<i64>) {
+    /// Notes that the records at these offsets have ended, so that no redrive writes their dead letters.
+    pub(super) fn close_dead_letters(&mut self, offsets: &Range<i64>) {
         self.marks.remove((Mark::Open, self.at), offsets);
         self.marks.remove((Mark::Claimed, self.at), offsets);
     }
 }
 
 impl Partition {
-    /// Decides from which offset on the queue knows the fate of all letters, unless that is decided. Older
-    /// versions kept no marks, and an earlier queue with this id may have left letters too.
+    /// Decides from which offset on the queue knows the fate of all dead letters, unless that is decided. Older
+    /// versions kept no marks, and an earlier queue with this id may have left dead letters too.
     pub(super) fn begin_marks(&self, log_start: i64, step: &mut Step<'_>) {
         let open = (Mark::Open, step.at);
         let Some(cursor) = self.cursor else { return };
@@ -200,7 +200,7 @@ impl Partition {
         };
         step.marks.set_floor(open, floor);
         for (first, run) in self.runs.dead(true) {
-            step.open_letters(&(*first..run.end));
+            step.open_dead_letters(&(*first..run.end));
         }
     }
 
@@ -220,5 +220,5 @@ impl Partition {
 }
 
 fn is_dead(run: &Run) -> bool {
-    matches!(run.state, State::Dead { .. })
+    matches!(run.state, RunState::Dead { .. })
 }

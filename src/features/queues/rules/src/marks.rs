@@ -1,11 +1,11 @@
 //! [`Marks`]: sets of offsets that a queue stores about its dead letters, with one bit for each offset.
 
 use super::stored::QueueChange;
-use crate::group::assignor::TopicIdPartition;
-use crate::group::bytes::Reader;
-use crate::group::records::RecordError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use thalweg_types::TopicIdPartition;
+use thalweg_types::shard::RecordError;
+use thalweg_types::shard::bytes::Reader;
 
 /// The number of offsets in one stored word.
 const WORD_OFFSETS: i64 = u128::BITS as i64;
@@ -15,11 +15,11 @@ const FLOOR: i64 = -1;
 /// The meaning of a set. The log stores the numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Mark {
-    /// Records that have a letter and have not ended. Below the floor, some may be missing.
+    /// Records that have a dead letter and have not ended. Below the floor, some may be missing.
     Open = 0,
-    /// Dead records whose letter a redrive may have written to their topic.
+    /// Dead records whose dead letter a redrive may have written to their topic.
     Claimed = 1,
-    /// Letters that a redrive is done with. All below the floor count too.
+    /// Dead letters that a redrive is done with. All below the floor count too.
     Handled = 2,
 }
 
@@ -246,8 +246,8 @@ fn mask(index: i64, offsets: &Range<i64>) -> u128 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{PartitionId, TopicId};
     use proptest::prelude::*;
+    use thalweg_types::{PartitionId, TopicId};
 
     const SET: Set = (Mark::Open, TopicIdPartition { topic: TopicId([1; 16]), partition: PartitionId(0) });
 

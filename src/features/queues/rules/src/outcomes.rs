@@ -1,12 +1,14 @@
 //! How deliveries end: by a settlement of their worker, or with their lock.
 
-use super::MAX_REASON_BYTES;
+use super::MAX_RANGES;
+use super::jitter::{self, Slot};
 use super::partition::{Partition, Step};
-use super::runs::{Holder, Run, State};
-use crate::planted::{Bug, planted};
+use super::runs::{Run, RunState};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::queue::{Holder, MAX_REASON_BYTES};
 
 /// The locks to which a settlement applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,7 +68,7 @@ impl Partition {
             match run.state {
                 _ if may_settle(run, owner, outcome) => parts.push(part),
                 _ if is_renewal && self.may_lock_again(part.start, run, owner, step) => parts.push(part),
-                State::Dead { .. } => found.dead += 1,
+                RunState::Dead { .. } => found.dead += 1,
                 _ => found.other += 1,
             }
         }
@@ -80,7 +82,7 @@ impl Partition {
     /// Whether a renewal brings back the expired lock of a run. It does if the job was not delivered since and
     /// has time left, so that a short outage of the worker does not cost it a long job.
     fn may_lock_again(&self, first: i64, run: &Run, owner: Owner, step: &Step<'_>) -> bool {
-        let Some(State::Locked { timeout_at, .. }) = run.expired_lock.as_deref() else { return false };
+        let Some(RunState::Locked { timeout_at, .. }) = run.expired_lock.as_deref() else { return false };
         run.was_lost
             && has_last_lock(run, owner)
             && timeout_at.is_none_or(|at| step.now.steady < at)
@@ -95,7 +97,7 @@ impl Partition {
         step: &mut Step<'_>,
     ) -> bool {
         let meant = self.runs.locked().filter(
-            |(_, run)| matches!(run.state, State::Locked { holder, .. } if is_meant(run.lock, holder)),
+            |(_, run)| matches!(run.state, RunState::Locked { holder, .. } if is_meant(run.lock, holder)),
         );
         let parts = Vec::from_iter(meant.map(|(first, run)| first..run.end));
         for part in &parts {
@@ -122,15 +124,22 @@ impl Partition {
     fn apply_outcome(&mut self, part: Range<i64>, outcome: Outcome<'_>, step: &mut Step<'_>) {
         let records = part.end - part.start;
         if outcome == Outcome::Accept {
-            step.close_letters(&part);
+            step.close_dead_letters(&part);
         }
         let mut has_died = false;
-        self.replace(part, step, |run, step| {
-            let run = after(run, outcome, step)?;
-            has_died = matches!(run.state, State::Dead { .. });
-            Some(run)
-        });
-        self.count(step, |totals| {
+        let parts = if self.needs_jitter(part.start, outcome, step) {
+            jitter::parts(step.at.partition, part)
+        } else {
+            vec![(part, Slot::default())]
+        };
+        for (part, slot) in parts {
+            self.replace(part, step, |run, step| {
+                let run = after(run, outcome, slot, step)?;
+                has_died = matches!(run.state, RunState::Dead { .. });
+                Some(run)
+            });
+        }
+        self.count(|totals| {
             let total = match outcome {
                 Outcome::Accept => &mut totals.accepted,
                 Outcome::Deleted => &mut totals.expired,
@@ -139,6 +148,17 @@ impl Partition {
             };
             *total = total.saturating_add(records);
         });
+    }
+
+    /// Whether the run with this offset gets a pause from the settings, and there is room for its parts.
+    fn needs_jitter(&self, offset: i64, outcome: Outcome<'_>, step: &Step<'_>) -> bool {
+        matches!(outcome, Outcome::Release(None, _) | Outcome::Lose(None, _))
+            && !step.settings.first_pause.is_zero()
+            && self.runs.len() < MAX_RANGES
+            && self
+                .runs
+                .at_or_after(offset)
+                .is_some_and(|(_, run)| run.deliveries < step.settings.max_deliveries)
     }
 }
 
@@ -152,8 +172,8 @@ fn may_settle(run: &Run, owner: Owner, outcome: Outcome<'_>) -> bool {
         _ => has_last_lock(run, owner),
     };
     match run.state {
-        State::Locked { .. } => has_last_lock(run, owner),
-        State::Dead { .. } => had_lock && outcome == Outcome::Accept,
+        RunState::Locked { .. } => has_last_lock(run, owner),
+        RunState::Dead { .. } => had_lock && outcome == Outcome::Accept,
         _ => had_lock && matches!(outcome, Outcome::Accept | Outcome::Reject(_) | Outcome::Deleted),
     }
 }
@@ -162,36 +182,40 @@ fn may_settle(run: &Run, owner: Owner, outcome: Outcome<'_>) -> bool {
 fn has_last_lock(run: &Run, owner: Owner) -> bool {
     let is_owner = match (owner, run.expired_lock.as_deref().unwrap_or(&run.state)) {
         (Owner::Lock(id), _) => run.lock == id,
-        (Owner::Holder(wanted), State::Locked { holder, .. }) => *holder == wanted,
+        (Owner::Holder(wanted), RunState::Locked { holder, .. }) => *holder == wanted,
         (Owner::Holder(_), _) => false,
     };
     is_owner && run.lock != 0
 }
 
 /// What becomes of a delivered run. `None`: it has ended.
-fn after(run: Run, outcome: Outcome<'_>, step: &Step<'_>) -> Option<Run> {
+fn after(run: Run, outcome: Outcome<'_>, slot: Slot, step: &Step<'_>) -> Option<Run> {
     Some(match outcome {
         Outcome::Accept | Outcome::Deleted => return None,
         Outcome::Reject(reason) => dead(Run { lock: 0, ..run }, "rejected", reason),
         Outcome::Renew(duration) => renewed(run, duration, step),
         Outcome::Return => waiting(uncounted(run), Duration::ZERO, step),
-        Outcome::Snooze(pause) => waiting(Run { was_lost: false, ..uncounted(run) }, pause, step),
+        Outcome::Snooze(pause) => {
+            // Snoozes have no limit, so even one without a pause must let other records pass.
+            let due = pause.is_zero().then_some(step.now.steady);
+            waiting(Run { was_lost: false, due, ..uncounted(run) }, pause, step)
+        }
         Outcome::Release(pause, reason) => {
-            failed(Run { was_lost: false, lock: 0, ..run }, pause, reason, step)
+            failed(Run { was_lost: false, lock: 0, ..run }, pause, slot, reason, step)
         }
         Outcome::Lose(pause, reason) => {
             let expired_lock = Some(Arc::new(run.state.clone()));
-            failed(Run { was_lost: true, expired_lock, ..run }, pause, reason, step)
+            failed(Run { was_lost: true, expired_lock, ..run }, pause, slot, reason, step)
         }
     })
 }
 
 fn renewed(run: Run, wanted: Option<Duration>, step: &Step<'_>) -> Run {
     let lock = run.expired_lock.as_deref().unwrap_or(&run.state);
-    let State::Locked { holder, duration, timeout_at, mode, .. } = *lock else { return run };
+    let RunState::Locked { holder, duration, timeout_at, mode, .. } = *lock else { return run };
     let duration = wanted.unwrap_or(duration);
     Run {
-        state: State::locked(holder, mode, duration, timeout_at, step.now.steady),
+        state: RunState::locked(holder, mode, duration, timeout_at, step.now.steady),
         expired_lock: None,
         ..run
     }
@@ -203,11 +227,11 @@ fn uncounted(run: Run) -> Run {
 }
 
 /// The run after a failed delivery. Without a pause, the settings decide it.
-fn failed(run: Run, pause: Option<Duration>, reason: &str, step: &Step<'_>) -> Run {
+fn failed(run: Run, pause: Option<Duration>, slot: Slot, reason: &str, step: &Step<'_>) -> Run {
     if run.deliveries >= step.settings.max_deliveries {
         return dead(run, "the last delivery has failed", reason);
     }
-    let pause = pause.unwrap_or_else(|| step.settings.pause_after(run.deliveries));
+    let pause = pause.unwrap_or_else(|| slot.shorten(step.settings.pause_after(run.deliveries)));
     waiting(run, pause, step)
 }
 
@@ -215,14 +239,14 @@ fn waiting(run: Run, pause: Duration, step: &Step<'_>) -> Run {
     let state = if pause.is_zero() {
         step.ready(&run)
     } else {
-        State::Paused { until: step.now.steady + pause, pause }
+        RunState::Paused { until: step.now.steady + pause, pause }
     };
     Run { state, ..run }
 }
 
 fn dead(run: Run, what: &str, reason: &str) -> Run {
     let reason = shortened(&explained(what, reason)).into();
-    Run { state: State::Dead { reason, is_copied: false }, ..run }
+    Run { state: RunState::Dead { reason, is_copied: false }, ..run }
 }
 
 fn explained(what: &str, reason: &str) -> String {

@@ -15,6 +15,12 @@ pub(super) fn offsets_of(page: i64) -> Range<i64> {
     page * PAGE_OFFSETS..(page * PAGE_OFFSETS).saturating_add(PAGE_OFFSETS)
 }
 
+/// The parts of a range that lie in one page each. The range must not be empty.
+pub(super) fn split(offsets: Range<i64>) -> impl Iterator<Item = Range<i64>> {
+    let pages = (offsets.start / PAGE_OFFSETS..=(offsets.end - 1) / PAGE_OFFSETS).map(offsets_of);
+    pages.map(move |page| page.start.max(offsets.start)..page.end.min(offsets.end))
+}
+
 /// The pages of one partition.
 #[derive(Debug, Default)]
 pub(super) struct Pages {

@@ -1,19 +1,19 @@
 //! [`Partition`]: what happens to the records of one partition of a queue.
 
 use super::marks::Marks;
-use super::orders::Progress;
+use super::orders::OrderState;
 use super::pages::{PAGE_OFFSETS, Pages, offsets_of};
-use super::runs::{Counts, DeliveryMode, Run, Runs, State, Workers};
-use super::settings::Settings;
+use super::runs::{DeliveryMode, LocksByWorker, RecordCounts, Run, RunState, Runs};
 use super::state::Time;
-use super::stored::{Cursor, Page, QueueChange, Totals};
-use crate::Timestamp;
-use crate::group::assignor::TopicIdPartition;
-use crate::planted::{Bug, planted};
-use std::collections::BTreeMap;
+use super::stored::{Cursor, FilterOffsets, Page, QueueChange, Totals};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::queue::NO_TENANT;
+use thalweg_types::queue::settings::Settings;
+use thalweg_types::{Timestamp, TopicIdPartition};
 
 /// Dead records with consecutive offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub struct DeadRange {
 
 impl DeadRange {
     pub(super) fn of((offsets, run): (Range<i64>, &Run)) -> Option<DeadRange> {
-        let State::Dead { reason, is_copied } = &run.state else { return None };
+        let RunState::Dead { reason, is_copied } = &run.state else { return None };
         Some(DeadRange {
             offsets,
             deliveries: run.deliveries,
@@ -61,15 +61,19 @@ pub struct PartitionSummary {
     /// The offset at which the next scan begins.
     pub scanned: i64,
     /// The records in each state.
-    pub counts: Counts,
+    pub counts: RecordCounts,
     /// How many records have died.
     pub dead_total: i64,
-    /// The other totals. `None` if the feature level does not allow storing them.
-    pub totals: Option<Totals>,
+    /// The other totals.
+    pub totals: Totals,
     /// The timestamp of the first record that is neither accepted nor dead.
     pub oldest: Option<Timestamp>,
     /// Why records are not delivered or not copied.
     pub problem: Option<String>,
+    /// The offset from which the present filter applies.
+    pub filter_start: i64,
+    /// Whether a limit keeps a queue with fairness or a filter from scanning the rest of the log.
+    pub is_lookahead_full: bool,
 }
 
 /// The parts of its queue that a partition needs for one step.
@@ -77,10 +81,7 @@ pub(super) struct Step<'a> {
     pub(super) at: TopicIdPartition,
     pub(super) settings: &'a Settings,
     pub(super) now: Time,
-    /// Whether the cluster has [`JOB_CONTROL_LEVEL`](crate::metadata::features::JOB_CONTROL_LEVEL), so that
-    /// the stored state may have the fields of that level.
-    pub(super) is_extended: bool,
-    pub(super) workers: &'a mut Workers,
+    pub(super) workers: &'a mut LocksByWorker,
     pub(super) marks: &'a mut Marks,
     pub(super) events: &'a mut Vec<(TopicIdPartition, Event)>,
     /// The last version that a partition of the queue has got.
@@ -89,8 +90,8 @@ pub(super) struct Step<'a> {
 
 impl Step<'_> {
     /// The state in which a run waits for a worker.
-    pub(super) fn ready(&self, run: &Run) -> State {
-        State::Ready(match run.deliveries {
+    pub(super) fn ready(&self, run: &Run) -> RunState {
+        RunState::Ready(match run.deliveries {
             _ if !run.was_lost => DeliveryMode::Any,
             count if count.saturating_add(1) >= self.settings.max_deliveries => DeliveryMode::Alone,
             count if count >= 2 => DeliveryMode::Single,
@@ -105,7 +106,9 @@ pub(super) struct Partition {
     pub(super) runs: Runs,
     /// `None` until the start position is known.
     pub(super) cursor: Option<Cursor>,
-    pub(super) progress: Progress,
+    pub(super) order_state: OrderState,
+    /// The tenants whose new records have the next turn, before those that come back from a pause.
+    pub(super) new_goes_first: BTreeSet<u32>,
     pages: Pages,
     /// The cursor in the log.
     stored_cursor: Option<Cursor>,
@@ -134,9 +137,12 @@ impl Partition {
                     run.end = end;
                 }
                 run.key.take_if(|_| !step.settings.is_ordered);
+                if step.settings.fair_by.is_none() {
+                    run.tenant = NO_TENANT;
+                }
                 let is_forgotten =
-                    planted(Bug::QueueForgetsLocks) && matches!(run.state, State::Locked { .. });
-                if matches!(run.state, State::Ready(_)) || is_forgotten {
+                    planted(Bug::QueueForgetsLocks) && matches!(run.state, RunState::Locked { .. });
+                if matches!(run.state, RunState::Ready(_)) || is_forgotten {
                     run.state = step.ready(&run);
                 }
                 if first < run.end {
@@ -181,10 +187,10 @@ impl Partition {
         change: impl FnOnce(Run, &Step<'_>) -> Option<Run>,
     ) {
         let Some(run) = self.runs.take(part.clone(), step.workers) else { return };
-        if !planted(Bug::QueueSettlesInMemory) || !matches!(run.state, State::Locked { .. }) {
+        if !planted(Bug::QueueSettlesInMemory) || !matches!(run.state, RunState::Locked { .. }) {
             self.pages.change(&part);
         }
-        let was_dead = matches!(run.state, State::Dead { .. });
+        let was_dead = matches!(run.state, RunState::Dead { .. });
         let Some(run) = change(run, step) else { return };
         if let Some(died) = DeadRange::of((part.clone(), &run)).filter(|_| !was_dead) {
             self.cursor.iter_mut().for_each(|cursor| cursor.dead_total += part.end - part.start);
@@ -192,10 +198,10 @@ impl Partition {
                 step.events.push((step.at, Event::Died(died)));
             }
         }
-        if let State::Dead { is_copied, .. } = run.state
+        if let RunState::Dead { is_copied, .. } = run.state
             && (is_copied || step.settings.dead_letter_topic.is_some())
         {
-            step.open_letters(&part);
+            step.open_dead_letters(&part);
         }
         self.runs.put(part.start, run, step.workers);
     }
@@ -215,11 +221,9 @@ impl Partition {
         records
     }
 
-    /// Changes the totals, if the feature level allows storing them.
-    pub(super) fn count(&mut self, step: &Step<'_>, change: impl FnOnce(&mut Totals)) {
-        if let Some(cursor) = &mut self.cursor
-            && step.is_extended
-        {
+    /// Changes the totals.
+    pub(super) fn count(&mut self, change: impl FnOnce(&mut Totals)) {
+        if let Some(cursor) = &mut self.cursor {
             change(&mut cursor.totals);
         }
     }
@@ -231,17 +235,17 @@ impl Partition {
 
     /// Ends the locks and pauses whose time is over. Returns whether a lock has ended.
     pub(super) fn tick(&mut self, step: &mut Step<'_>) -> bool {
-        self.progress.unreadable_until.take_if(|until| *until <= step.now.steady);
+        self.order_state.unreadable_until.take_if(|until| *until <= step.now.steady);
         let mut has_expired = false;
-        while let Some((_, first)) = self.runs.next_timer().filter(|(until, _)| *until <= step.now.steady) {
+        while let Some((due, first)) = self.runs.next_timer().filter(|(until, _)| *until <= step.now.steady) {
             let Some((_, run)) = self.runs.at_or_after(first) else { break };
             let part = first..run.end;
-            if let State::Locked { timeout_at, .. } = run.state {
+            if let RunState::Locked { timeout_at, .. } = run.state {
                 has_expired = true;
                 self.expire_lock(part, timeout_at, step);
             } else if let Some(run) = self.runs.take(part, step.workers) {
                 // The page has the end of the pause, so it need not be written.
-                self.runs.put(first, Run { state: step.ready(&run), ..run }, step.workers);
+                self.runs.put(first, Run { state: step.ready(&run), due: Some(due), ..run }, step.workers);
             }
         }
         has_expired
@@ -249,38 +253,76 @@ impl Partition {
 
     /// When [`tick`](Self::tick) must be called next.
     pub(super) fn next_timer(&self) -> Option<Duration> {
-        self.runs.next_timer().map(|(until, _)| until).into_iter().chain(self.progress.unreadable_until).min()
+        self.runs
+            .next_timer()
+            .map(|(until, _)| until)
+            .into_iter()
+            .chain(self.order_state.unreadable_until)
+            .min()
     }
 
     /// Forgets everything from an offset on, so that the next scan begins there.
     pub(super) fn rewind(&mut self, to: i64, step: &mut Step<'_>) {
-        self.replace_all(to..i64::MAX, step, |_| true, |_, _| None);
         let before = self.cursor.unwrap_or_default();
         let epoch = before.epoch.filter(|_| to == before.next);
         let cursor = Cursor { next: to, epoch, delivered_end: before.delivered_end.min(to), ..before };
-        if self.rewound_to.or(self.stored_cursor).is_some_and(|stored| to < stored.next) {
+        self.move_cursor_back(cursor, step);
+        self.order_state = OrderState::new(step);
+    }
+
+    /// Sets the cursor, and forgets the records from its offset on.
+    pub(super) fn move_cursor_back(&mut self, cursor: Cursor, step: &mut Step<'_>) {
+        self.replace_all(cursor.next..i64::MAX, step, |_| true, |_, _| None);
+        if self.rewound_to.or(self.stored_cursor).is_some_and(|stored| cursor.next < stored.next) {
             self.rewound_to = Some(cursor);
         }
         self.cursor = Some(cursor);
-        self.progress = Progress::new(step);
     }
 
-    /// Forgets all records, and starts again at an offset.
+    /// Rewinds to an offset from which the records count as never seen.
+    pub(super) fn read_anew(&mut self, from: i64, step: &mut Step<'_>) {
+        self.rewind(from, step);
+        if let Some(Cursor { filter, .. }) = &mut self.cursor {
+            *filter = FilterOffsets {
+                start: filter.start.min(from),
+                counted_end: filter.counted_end.min(from),
+                passed_end: filter.passed_end.min(from),
+            };
+        }
+    }
+
+    /// The offset of the first record that waits behind all delivered ones, or else that of the next scan.
+    pub(super) fn first_undelivered(&self) -> Option<i64> {
+        let cursor = self.cursor?;
+        let waiting = self.runs.within(cursor.delivered_end..cursor.next).next();
+        Some(waiting.map_or(cursor.next, |(offsets, _)| offsets.start))
+    }
+
+    /// Notes that a new filter applies from the cursor on. The totals already have the records below
+    /// `first_undelivered`.
+    pub(super) fn begin_filter(&mut self, first_undelivered: i64) {
+        if let Some(cursor) = &mut self.cursor {
+            let passed_end = cursor.filter.passed_end.max(first_undelivered);
+            cursor.filter = FilterOffsets { start: cursor.next, counted_end: passed_end, passed_end };
+        }
+    }
+
+    /// Starts again at an offset. Of the earlier records, only the dead ones stay.
     pub(super) fn reset(&mut self, to: i64, step: &mut Step<'_>) {
-        self.rewind(to, step);
-        self.replace_all(0..to, step, |_| true, |_, _| None);
+        self.read_anew(to, step);
+        self.replace_all(0..to, step, |run| !matches!(run.state, RunState::Dead { .. }), |_, _| None);
         self.cursor.iter_mut().for_each(|cursor| cursor.delivered_end = to);
-        self.progress.was_reset = true;
+        self.order_state.was_reset = true;
     }
 
     /// Lets dead records be delivered again. Returns their number.
     pub(super) fn retry_dead(&mut self, range: Range<i64>, step: &mut Step<'_>) -> i64 {
         let again =
-            |run| Run { state: State::Ready(DeliveryMode::Any), deliveries: 0, was_lost: false, ..run };
+            |run| Run { state: RunState::Ready(DeliveryMode::Any), deliveries: 0, was_lost: false, ..run };
         self.replace_all(
             range,
             step,
-            |run| matches!(run.state, State::Dead { .. }),
+            |run| matches!(run.state, RunState::Dead { .. }),
             |run, _| Some(again(run)),
         )
     }
@@ -293,7 +335,7 @@ impl Partition {
 
     /// The number of the other runs. A long run counts once for each page, because it is loaded in such parts.
     pub(super) fn size(&self, step: &Step<'_>) -> usize {
-        let Counts { ready, locked, paused, uncopied, .. } = self.runs.counts();
+        let RecordCounts { ready, locked, paused, uncopied, .. } = self.runs.counts();
         let records = ready + locked + paused + if step.settings.keeps_uncopied { uncopied } else { 0 };
         (self.runs.len() - self.finished_dead_ranges(step)).max((records / PAGE_OFFSETS) as usize)
     }
@@ -316,9 +358,11 @@ impl Partition {
             scanned: self.cursor.map_or(0, |cursor| cursor.next),
             counts: self.runs.counts(),
             dead_total: self.cursor.map_or(0, |cursor| cursor.dead_total),
-            totals: Some(self.cursor.unwrap_or_default().totals),
+            totals: self.cursor.unwrap_or_default().totals,
             oldest: first.map(|(_, run)| run.timestamp),
-            problem: self.progress.problem(self.runs.counts()),
+            problem: self.order_state.problem(self.runs.counts()),
+            filter_start: self.cursor.unwrap_or_default().filter.start,
+            is_lookahead_full: self.order_state.is_lookahead_full,
         }
     }
 }

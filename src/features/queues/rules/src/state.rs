@@ -1,24 +1,24 @@
 //! [`Queue`]: the settings, topics and partitions of one queue.
 
-use super::MAX_TOPICS;
 use super::locks::Draining;
 use super::marks::{Mark, Marks};
-use super::orders::Progress;
+use super::orders::OrderState;
 use super::outcomes::{Outcome, Owner, Settled};
 use super::partition::{DeadRange, Event, Partition, PartitionSummary, Step};
-use super::runs::{DeliveryMode, Holder, Run, Workers};
-use super::settings::{DEAD_LETTER_TOPIC, Key, ORDER_BY_KEY, Settings};
+use super::priorities::Priorities;
+use super::runs::{DeliveryMode, LocksByWorker, Run};
 use super::stored::{Cursor, Page, QueueChange, QueueValue};
-use crate::access::Reader;
-use crate::config::Overrides;
-use crate::group::assignor::TopicIdPartition;
-use crate::group::{OFFSETS_TOPIC, TopicLookup};
-use crate::metadata::command::Refusal;
-use crate::metadata::features::JOB_CONTROL_LEVEL;
-use crate::{ErrorCode, PartitionId, Timestamp, TopicId, TopicName};
+use super::tenants::Tenants;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
+use thalweg_group_rules::TopicLookup;
+use thalweg_types::access::Reader;
+use thalweg_types::config::Overrides;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::queue::settings::{DEAD_LETTER_TOPIC, Key, ORDER_BY_KEY, Settings};
+use thalweg_types::queue::{Holder, MAX_TOPICS, NO_TENANT};
+use thalweg_types::{ErrorCode, PartitionId, Refusal, Timestamp, TopicId, TopicIdPartition, TopicName};
 
 /// The time of one step of a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -46,12 +46,11 @@ pub struct Queue {
     /// The records of the log, until the start.
     loaded: BTreeMap<TopicIdPartition, (Option<Cursor>, BTreeMap<u32, Page>)>,
     is_stored: bool,
-    /// See [`Step::is_extended`].
-    pub(super) is_extended: bool,
-    pub(super) workers: Workers,
+    pub(super) workers: LocksByWorker,
     pub(super) marks: Marks,
     pub(super) draining: Option<Draining>,
-    pub(super) last_served: Option<TopicIdPartition>,
+    pub(super) priorities: Priorities,
+    pub(super) tenants: Tenants,
     last_version: u64,
     ranges: usize,
     /// The partitions with a record to deliver, for each [`DeliveryMode`].
@@ -62,6 +61,8 @@ pub struct Queue {
     pub(super) to_plan: Partitions,
     /// The partitions that need a scan as soon as a worker is idle.
     pub(super) held_back: Partitions,
+    /// The partitions that have no new record only because a scan has not reported it yet.
+    pub(super) behind: Partitions,
     catching_up: Partitions,
     with_locks: Partitions,
     timers: BTreeSet<(Duration, TopicIdPartition)>,
@@ -119,18 +120,14 @@ impl Queue {
     pub fn start(&mut self, version: u64, now: Time) {
         (self.settings, self.last_version) =
             (Settings::of(&self.value.overrides, self.value.is_from_kafka), version);
+        self.rank_topics();
         for (at, (cursor, pages)) in std::mem::take(&mut self.loaded) {
             self.partitions.insert(at, Partition::default());
             self.change(at, now, |partition, step| {
                 *partition = Partition::load(cursor, pages, step);
-                partition.progress = Progress::new(step);
+                partition.order_state = OrderState::new(step);
             });
         }
-    }
-
-    /// Sets the cluster's feature level, which decides what the queue may store.
-    pub fn set_feature_level(&mut self, level: u16) {
-        self.is_extended = level >= JOB_CONTROL_LEVEL;
     }
 
     /// The settings.
@@ -158,6 +155,10 @@ impl Queue {
         self.served.get(&at.topic).filter(|(_, count)| at.partition.get() < *count).map(|(name, _)| name)
     }
 
+    pub(super) fn served_topics(&self) -> impl Iterator<Item = TopicId> {
+        self.served.keys().copied()
+    }
+
     /// The number of records that are locked for a worker.
     pub fn locked_for(&self, worker: u64) -> i64 {
         self.workers.held(worker).iter().sum()
@@ -168,7 +169,7 @@ impl Queue {
         self.catching_up.iter().any(|at| is_wanted(*at))
     }
 
-    /// Changes settings: all or none. `caller` answers for a dead-letter topic that it names.
+    /// Changes settings: all or none. `caller` is responsible for a dead-letter topic that it names.
     ///
     /// Errors: `INVALID_CONFIG`, `GROUP_NOT_EMPTY`.
     pub fn configured(
@@ -194,7 +195,7 @@ impl Queue {
         {
             return Err(reads_own_dead_letters(ErrorCode::InvalidConfig, DEAD_LETTER_TOPIC, topic));
         }
-        // The keys of records that were delivered are not known.
+        // The records up to the last delivered one are not scanned again, so their keys are not known.
         let is_begun = |partition: &Partition| {
             partition
                 .runs
@@ -203,7 +204,7 @@ impl Queue {
                 .is_some_and(|((first, _), cursor)| first < cursor.delivered_end)
         };
         if settings.is_ordered && !self.settings.is_ordered && self.partitions.values().any(is_begun) {
-            let message = "the order by key can be turned on only while no delivered record is unsettled; wait, or reset the queue";
+            let message = "the order by key can be turned on only when all records up to the last delivered one are settled; wait, or reset the queue";
             return Err(Refusal::field(ErrorCode::GroupNotEmpty, ORDER_BY_KEY, message));
         }
         Ok(value)
@@ -214,16 +215,11 @@ impl Queue {
         let settings = Settings::of(&value.overrides, value.is_from_kafka);
         let before = std::mem::replace(&mut self.settings, settings);
         (self.value, self.is_value_changed) = (value, true);
+        self.rank_topics();
         self.change_all(now, |partition, step| {
-            let scans = |settings: &Settings| (settings.is_ordered, settings.is_read_committed);
-            if let Some(cursor) = partition.cursor.filter(|_| scans(&before) != scans(step.settings)) {
-                // Records that were never delivered are scanned again with the new settings.
-                partition.rewind(cursor.delivered_end, step);
-            } else if scans(&before) != scans(step.settings) {
-                partition.progress = Progress::new(step);
-            }
+            partition.scan_again(&before, step);
             if before.dead_letter_topic != step.settings.dead_letter_topic {
-                partition.progress.copy_problem = None;
+                partition.order_state.copy_problem = None;
             }
             if before.is_ordered && !step.settings.is_ordered {
                 partition.replace_all(
@@ -233,7 +229,22 @@ impl Queue {
                     |run, _| Some(Run { key: None, ..run }),
                 );
             }
+            if before.fair_by != step.settings.fair_by {
+                partition.replace_all(
+                    0..i64::MAX,
+                    step,
+                    |run| run.tenant != NO_TENANT,
+                    |run, _| Some(Run { tenant: NO_TENANT, ..run }),
+                );
+            }
         });
+    }
+
+    /// Gives the served topics their levels of priority.
+    fn rank_topics(&mut self) {
+        let id_of =
+            |wanted: &TopicName| self.served.iter().find(|(_, (name, _))| name == wanted).map(|(id, _)| *id);
+        self.priorities = Priorities::new(&self.settings.priority, id_of);
     }
 
     /// Lets the queue read topics. `room` is the number of partitions that it may add. Returns whether one of the
@@ -310,10 +321,11 @@ impl Queue {
         }
         self.note_moved_keys(&added);
         self.served = served;
+        self.rank_topics();
         self.partitions.extend(added.iter().map(|at| (*at, Partition::default())));
         self.change_all(now, |partition, step| {
             if added.contains(&step.at) {
-                partition.progress = Progress::new(step);
+                partition.order_state = OrderState::new(step);
             }
         });
     }
@@ -385,7 +397,7 @@ impl Queue {
         has_ended
     }
 
-    /// Forgets all records of a partition, and starts again at an offset.
+    /// Lets a partition start again at an offset. The dead records before it stay dead.
     pub fn reset(&mut self, at: TopicIdPartition, offset: i64, now: Time) {
         self.change(at, now, |partition, step| partition.reset(offset, step));
     }
@@ -399,6 +411,20 @@ impl Queue {
             .flat_map(move |partition| partition.runs.within(from..i64::MAX).filter_map(DeadRange::of))
     }
 
+    /// The partitions of which the queue has state, also those that are not served.
+    pub fn partitions(&self) -> impl Iterator<Item = TopicIdPartition> {
+        self.partitions.keys().copied()
+    }
+
+    /// The number of dead records from an offset on that the queue must keep, because they have no dead letter.
+    pub fn kept_dead(&self, at: TopicIdPartition, from: i64) -> i64 {
+        if !self.settings.keeps_uncopied {
+            return 0;
+        }
+        let uncopied = self.dead(at, from).filter(|range| !range.is_copied);
+        uncopied.map(|range| range.offsets.end - range.offsets.start).sum()
+    }
+
     /// The partitions that are served, ordered by the name of their topic.
     pub fn served(&self) -> Vec<(TopicName, TopicIdPartition)> {
         let named = self.partitions.keys().filter_map(|at| Some((self.name_of(*at)?.clone(), *at)));
@@ -407,9 +433,7 @@ impl Queue {
 
     /// The state of a partition, for people.
     pub fn summary(&self, at: TopicIdPartition) -> Option<PartitionSummary> {
-        let summary = self.partitions.get(&at)?.summary();
-        let totals = if self.is_extended { summary.totals } else { None };
-        Some(PartitionSummary { totals, ..summary })
+        Some(self.partitions.get(&at)?.summary())
     }
 
     /// When [`tick`](Self::tick) must be called next, as [`Time::steady`].
@@ -445,7 +469,7 @@ impl Queue {
         if std::mem::take(&mut self.is_value_changed) {
             changes.push(QueueChange::Queue(Some(self.value.clone())));
         }
-        if self.is_extended && self.settings.dead_letter_topic.is_some() {
+        if self.settings.dead_letter_topic.is_some() {
             self.marks.begin_storing();
         }
         // A record is marked before it leaves its page, and leaves its page before its claim ends.
@@ -464,7 +488,7 @@ impl Queue {
         std::mem::take(&mut self.events)
     }
 
-    fn change_all(&mut self, now: Time, change: impl Fn(&mut Partition, &mut Step<'_>)) {
+    pub(super) fn change_all(&mut self, now: Time, change: impl Fn(&mut Partition, &mut Step<'_>)) {
         for at in Vec::from_iter(self.partitions.keys().copied()) {
             self.change(at, now, &change);
         }
@@ -485,7 +509,6 @@ impl Queue {
             settings: &self.settings,
             marks: &mut self.marks,
             now,
-            is_extended: self.is_extended,
             workers: &mut self.workers,
             events: &mut self.events,
             last_version: &mut self.last_version,
@@ -497,21 +520,25 @@ impl Queue {
             timer.inspect(|timer| _ = self.timers.remove(&(*timer, at)));
             self.timers.extend(partition.next_timer().map(|timer| (timer, at)));
         }
+        for change in partition.runs.take_tenant_changes() {
+            self.tenants.update(at, change, partition.runs.has_offer_of(change.tenant));
+        }
         let set = |partitions: &mut Partitions, is_in: bool| {
             let _ = if is_in { partitions.insert(at) } else { partitions.remove(&at) };
         };
-        let (runs, progress) = (&partition.runs, &partition.progress);
+        let (runs, order_state) = (&partition.runs, &partition.order_state);
         let delivers = is_served && !self.settings.is_paused;
         let has_room = runs.counts().locked < self.settings.max_locks;
-        let offered = DeliveryMode::ALL.map(|mode| runs.offered(mode).is_some());
+        let offered = DeliveryMode::ALL.map(|mode| runs.has_offer(mode));
         for (available, is_offered) in self.available.iter_mut().zip(offered) {
-            set(available, delivers && is_offered && has_room && !progress.is_unreadable());
+            set(available, delivers && is_offered && has_room && !order_state.is_unreadable());
         }
         set(
             &mut self.limited,
-            delivers && if offered.contains(&true) { !has_room } else { progress.is_full },
+            delivers && if offered.contains(&true) { !has_room } else { order_state.is_full },
         );
-        set(&mut self.catching_up, is_served && progress.is_catching_up());
+        set(&mut self.catching_up, is_served && order_state.is_catching_up());
+        set(&mut self.behind, is_served && runs.new_records() == 0 && order_state.is_behind());
         set(&mut self.with_locks, runs.counts().locked > 0);
         self.changed.insert(at);
         self.to_plan.insert(at);

@@ -5,26 +5,27 @@
 
 use super::marks::MarkKey;
 use super::pages::{PAGE_OFFSETS, offsets_of};
-use super::runs::{DeliveryMode, EarlierLocks, Holder, Run, State};
+use super::runs::{DeliveryMode, EarlierLocks, Run, RunState};
 use super::state::Time;
-use super::{LOCK_DURATIONS, MAX_PAUSE, MAX_REASON_BYTES};
-use crate::access::Reader as Caller;
-use crate::config::Overrides;
-use crate::group::GroupId;
-use crate::group::assignor::TopicIdPartition;
-use crate::group::bytes::{Reader, put_text, put_varint};
-use crate::group::records::{RecordError, pack, unpack};
-use crate::{PartitionId, Timestamp, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
+use thalweg_types::access::Reader as Caller;
+use thalweg_types::config::Overrides;
+use thalweg_types::group::GroupId;
+use thalweg_types::queue::{Holder, LOCK_DURATIONS, MAX_PAUSE, MAX_REASON_BYTES, NO_TENANT};
+use thalweg_types::shard::bytes::{Reader, put_text, put_varint};
+use thalweg_types::shard::{RecordError, pack, unpack};
+use thalweg_types::{PartitionId, Timestamp, TopicId, TopicIdPartition, TopicName};
 
 const QUEUE_KEY: i16 = 120;
 const CURSOR_KEY: i16 = 121;
 const PAGE_KEY: i16 = 122;
 const MARKS_KEY: i16 = 125;
 const PAGE_FORMAT: u8 = 1;
+/// The format of a page in which the hash of its tenant follows each run.
+const PAGE_WITH_TENANTS: u8 = 2;
 /// No partition has as many pages. Loading takes time for each slot below the highest.
 const MAX_SLOTS: u32 = 1 << 21;
 
@@ -38,7 +39,6 @@ const STATE_BITS: u8 = 0x07;
 const HAS_KEY: u8 = 0x08;
 const HAS_LOCK: u8 = 0x10;
 const WAS_LOST: u8 = 0x20;
-// These two need `JOB_CONTROL_LEVEL`.
 const HAS_EARLIER_LOCKS: u8 = 0x40;
 const HAS_TIMEOUT: u8 = 0x80;
 
@@ -93,6 +93,32 @@ pub struct Cursor {
     /// The other totals.
     #[serde(default, skip_serializing_if = "Totals::is_zero")]
     pub totals: Totals,
+    /// How far the filter has come.
+    #[serde(default, skip_serializing_if = "FilterOffsets::is_zero")]
+    pub filter: FilterOffsets,
+}
+
+/// The offsets that a queue with a filter keeps in a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct FilterOffsets {
+    /// The present filter applies from this offset on.
+    pub start: i64,
+    /// The skipped records below this offset are counted. It stays when the cursor goes back for a second scan.
+    pub counted_end: i64,
+    /// From `start` up to this offset, the queue had no job at a change of the filter. So the deletion of these
+    /// records before their second scan is no loss.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub passed_end: i64,
+}
+
+impl FilterOffsets {
+    fn is_zero(&self) -> bool {
+        *self == FilterOffsets::default()
+    }
+}
+
+fn is_zero(count: &i64) -> bool {
+    *count == 0
 }
 
 /// The counters of a partition. They only grow, also across a reset.
@@ -104,6 +130,9 @@ pub struct Totals {
     pub retried: i64,
     /// The records that were deleted from the log before they were accepted or dead.
     pub expired: i64,
+    /// The records that the filter has skipped.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub skipped: i64,
 }
 
 impl Totals {
@@ -187,9 +216,11 @@ impl Page {
         runs: impl Iterator<Item = (Range<i64>, &'a Run)>,
         now: Time,
     ) -> Option<Page> {
-        let mut runs = runs.peekable();
+        let runs = Vec::from_iter(runs);
+        let has_tenants = runs.iter().any(|(_, run)| run.tenant != NO_TENANT);
+        let mut runs = runs.into_iter().peekable();
         let (_, first) = runs.peek()?;
-        let mut bytes = vec![PAGE_FORMAT];
+        let mut bytes = vec![if has_tenants { PAGE_WITH_TENANTS } else { PAGE_FORMAT }];
         bytes.extend([number, first.timestamp.as_millis()].into_iter().flat_map(i64::to_be_bytes));
         bytes.extend(first.record_bytes.to_be_bytes());
         let start = offsets_of(number).start;
@@ -198,6 +229,7 @@ impl Page {
                 (&run.state, run.deliveries, run.lock, run.was_lost, run.key)
                     == (&other.state, other.deliveries, other.lock, other.was_lost, other.key)
                     && run.earlier_locks == other.earlier_locks
+                    && run.tenant == other.tenant
             };
             while let Some((more, _)) =
                 runs.next_if(|(more, other)| more.start == offsets.end && is_same(other))
@@ -206,6 +238,9 @@ impl Page {
             }
             bytes.extend([offsets.start - start, offsets.end - 1 - start].map(|index| index as u8));
             put_run(&mut bytes, run, now);
+            if has_tenants {
+                bytes.extend(run.tenant.to_be_bytes());
+            }
         }
         Some(Page(bytes))
     }
@@ -214,7 +249,8 @@ impl Page {
     /// when the page was written.
     pub(super) fn runs(&self, now: Time) -> Result<(i64, Vec<(i64, Run)>), RecordError> {
         let mut bytes = Reader::new(&self.0);
-        check(bytes.take()? == [PAGE_FORMAT], "the format of a page")?;
+        let [format] = bytes.take()?;
+        check([PAGE_FORMAT, PAGE_WITH_TENANTS].contains(&format), "the format of a page")?;
         let number = i64::from_be_bytes(bytes.take()?);
         check((0..i64::MAX / PAGE_OFFSETS).contains(&number), "the number of a page")?;
         let sizes = (Timestamp(i64::from_be_bytes(bytes.take()?)), u32::from_be_bytes(bytes.take()?));
@@ -225,7 +261,11 @@ impl Page {
                 first <= last && runs.last().is_none_or(|(_, run)| run.end <= first),
                 "the runs of a page",
             )?;
-            runs.push((first, read_run(&mut bytes, last + 1, sizes, now)?));
+            let mut run = read_run(&mut bytes, last + 1, sizes, now)?;
+            if format == PAGE_WITH_TENANTS {
+                run.tenant = u32::from_be_bytes(bytes.take()?);
+            }
+            runs.push((first, run));
         }
         Ok((number, runs))
     }
@@ -233,10 +273,10 @@ impl Page {
 
 fn put_run(to: &mut Vec<u8>, run: &Run, now: Time) {
     let state = match run.state {
-        State::Ready(_) => READY,
-        State::Locked { .. } => LOCKED,
-        State::Paused { .. } => PAUSED,
-        State::Dead { is_copied, .. } => {
+        RunState::Ready(_) => READY,
+        RunState::Locked { .. } => LOCKED,
+        RunState::Paused { .. } => PAUSED,
+        RunState::Dead { is_copied, .. } => {
             if is_copied {
                 COPIED
             } else {
@@ -250,7 +290,7 @@ fn put_run(to: &mut Vec<u8>, run: &Run, now: Time) {
         (run.lock != 0, HAS_LOCK),
         (run.was_lost, WAS_LOST),
         (!earlier_locks.is_empty(), HAS_EARLIER_LOCKS),
-        (matches!(run.state, State::Locked { timeout_at: Some(_), .. }), HAS_TIMEOUT),
+        (matches!(run.state, RunState::Locked { timeout_at: Some(_), .. }), HAS_TIMEOUT),
     ];
     to.push(flags.into_iter().filter(|(is_set, _)| *is_set).fold(state, |all, (_, flag)| all | flag));
     put_varint(to, run.deliveries.into());
@@ -261,8 +301,8 @@ fn put_run(to: &mut Vec<u8>, run: &Run, now: Time) {
         to.extend(earlier_locks.iter().flat_map(|id| id.to_be_bytes()));
     }
     match &run.state {
-        State::Ready(_) => {}
-        State::Locked { holder, duration, timeout_at, .. } => {
+        RunState::Ready(_) => {}
+        RunState::Locked { holder, duration, timeout_at, .. } => {
             to.extend([holder.worker, holder.session].into_iter().flat_map(u64::to_be_bytes));
             put_varint(to, duration.as_millis() as u32);
             if let Some(at) = timeout_at {
@@ -270,12 +310,12 @@ fn put_run(to: &mut Vec<u8>, run: &Run, now: Time) {
                 to.extend(left_ms.to_be_bytes());
             }
         }
-        State::Paused { until, pause } => {
+        RunState::Paused { until, pause } => {
             let due = now.wall.saturating_add_millis(until.saturating_sub(now.steady).as_millis() as i64);
             to.extend(due.as_millis().to_be_bytes());
             put_varint(to, pause.as_millis() as u32);
         }
-        State::Dead { reason, .. } => put_text(to, reason),
+        RunState::Dead { reason, .. } => put_text(to, reason),
     }
 }
 
@@ -299,7 +339,7 @@ fn read_run(
         }
     }
     let state = match flags & STATE_BITS {
-        READY => State::Ready(DeliveryMode::Any),
+        READY => RunState::Ready(DeliveryMode::Any),
         LOCKED => {
             let holder = Holder {
                 worker: u64::from_be_bytes(bytes.take()?),
@@ -309,19 +349,19 @@ fn read_run(
             let left_ms =
                 (flags & HAS_TIMEOUT != 0).then(|| bytes.take().map(u32::from_be_bytes)).transpose()?;
             let timeout_at = left_ms.map(|ms| now.steady + Duration::from_millis(ms.into()));
-            State::locked(holder, DeliveryMode::Any, duration, timeout_at, now.steady)
+            RunState::locked(holder, DeliveryMode::Any, duration, timeout_at, now.steady)
         }
         PAUSED => {
             let left =
                 Timestamp(i64::from_be_bytes(bytes.take()?)).millis_since(now.wall).max(0).unsigned_abs();
             let pause = Duration::from_millis(bytes.varint()? as u64).min(MAX_PAUSE);
             // With a wrong clock, the record waits no longer than its whole pause.
-            State::Paused { until: now.steady + pause.min(Duration::from_millis(left)), pause }
+            RunState::Paused { until: now.steady + pause.min(Duration::from_millis(left)), pause }
         }
         state @ (DEAD | COPIED) => {
             let reason = bytes.text()?;
             check(reason.len() <= MAX_REASON_BYTES, "a reason")?;
-            State::Dead { reason: reason.into(), is_copied: state == COPIED }
+            RunState::Dead { reason: reason.into(), is_copied: state == COPIED }
         }
         _ => return Err(RecordError::Malformed("the state of a run")),
     };
@@ -335,6 +375,8 @@ fn read_run(
         expired_lock: None,
         was_lost,
         key,
+        tenant: NO_TENANT,
+        due: None,
         timestamp,
         record_bytes,
     })

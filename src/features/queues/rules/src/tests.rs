@@ -1,21 +1,25 @@
 //! Tests of the rules of queues. The numbers are those of Kafka's bugs that the tests rule out.
 
 mod batches;
+mod dead_letters;
 mod held_retention;
-mod letters;
+mod model;
 mod outcomes;
 mod random;
+mod retries;
+mod selection;
 mod totals;
 
-use super::settings::*;
 use super::*;
-use crate::group::assignor::TopicIdPartition;
-use crate::group::{GroupId, TopicLookup};
-use crate::metadata::features::JOB_CONTROL_LEVEL;
-use crate::{ErrorCode, PartitionId, Timestamp, TopicId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
+use thalweg_group_rules::TopicLookup;
+use thalweg_types::group::GroupId;
+use thalweg_types::queue::settings::*;
+use thalweg_types::queue::*;
+use thalweg_types::{ErrorCode, PartitionId, Timestamp, TopicId, TopicIdPartition, TopicName};
 
 const AT: TopicIdPartition = TopicIdPartition { topic: TopicId([1; 16]), partition: PartitionId(0) };
 
@@ -35,7 +39,7 @@ impl TopicLookup for Topics {
         Arc::default()
     }
 
-    fn may_read(&self, _: &crate::access::Reader, _: &TopicName) -> bool {
+    fn may_read(&self, _: &thalweg_types::access::Reader, _: &TopicName) -> bool {
         true
     }
 }
@@ -55,7 +59,7 @@ struct World {
     waiting_scan: Option<ScanOrder>,
     copies: Vec<CopyOrder>,
     last_lock: u64,
-    is_shard_full: bool,
+    is_budget_full: bool,
 }
 
 impl World {
@@ -71,7 +75,6 @@ impl World {
     fn with(mut queue: Queue, settings: &[(&str, &str)]) -> World {
         let now = Time { steady: Duration::ZERO, wall: Timestamp(1_000_000) };
         queue.start(0, now);
-        queue.set_feature_level(JOB_CONTROL_LEVEL);
         let (records, stored, copies) = Default::default();
         let mut world = World {
             queue,
@@ -84,7 +87,7 @@ impl World {
             waiting_scan: None,
             copies,
             last_lock: 0,
-            is_shard_full: false,
+            is_budget_full: false,
         };
         world.configure(settings).unwrap();
         world.queue.subscribe([name("jobs")].iter(), &Topics(Some((AT.topic, 1))), 10, now).unwrap();
@@ -117,6 +120,7 @@ impl World {
         let scanned = |(offset, key): (&i64, &Option<u32>)| Scanned {
             offsets: *offset..offset + 1,
             key: key.filter(|_| order.with_keys),
+            tenant: NO_TENANT,
             timestamp: Timestamp(*offset),
             record_bytes: 100,
         };
@@ -136,12 +140,16 @@ impl World {
         }
     }
 
-    /// Answers the scans, and writes the queue's changes.
+    /// Responds to the scans, and writes the queue's changes.
     fn run(&mut self) {
         let mut orders = Vec::from_iter(self.waiting_scan.take().map(Order::Scan));
         loop {
             orders.extend(self.queue.take_orders(
-                Planning { has_idle_worker: true, is_shard_full: self.is_shard_full },
+                Planning {
+                    has_idle_worker: true,
+                    is_budget_full: self.is_budget_full,
+                    ..Planning::default()
+                },
                 self.now,
             ));
             match orders.pop() {
@@ -181,7 +189,6 @@ impl World {
             self.queue.replay(QueueRecord::decode(key, value.as_deref()).unwrap().change);
         }
         self.queue.start(self.stored.len() as u64 * 1_000, self.now);
-        self.queue.set_feature_level(JOB_CONTROL_LEVEL);
         self.queue.follow_topics(&Topics(Some((AT.topic, 1))), 10, self.now);
         self.run();
     }
@@ -301,7 +308,7 @@ fn kafka_19476_an_acceptance_at_the_end_of_its_lock_settles_once() {
     assert!(!world.settle(0..1, lock, Outcome::Renew(None)));
     assert!(!world.settle(0..1, lock, Outcome::Accept));
     assert!(world.settle(0..1, next, Outcome::Accept) && !world.settle(0..1, next, Outcome::Accept));
-    assert_eq!((world.summary().counts, world.queue.next_wake()), (Counts::default(), None));
+    assert_eq!((world.summary().counts, world.queue.next_wake()), (RecordCounts::default(), None));
 }
 
 #[test]
@@ -454,19 +461,20 @@ fn at_a_limit_the_queue_names_it_and_loses_nothing() {
 }
 
 #[test]
-fn a_full_shard_takes_no_dead_record_from_a_small_share_group_and_does_not_stop_it() {
+fn a_full_budget_takes_no_dead_record_from_a_small_share_group_and_does_not_stop_it() {
     let mut world = World::of_share_group(&[(FIRST_PAUSE, "1h")]);
     world.append(vec![None; 150]);
     let (lock, _) = world.lock(1, 150);
     assert!(world.settle(0..150, lock, Outcome::Reject("")));
-    world.is_shard_full = true;
+    world.is_budget_full = true;
     world.append([None]);
     world.append(vec![None; 200]);
     let (lock, offsets) = world.offsets(1, 1_000);
     assert_eq!((world.dead().len(), offsets.len()), (150, 100));
     assert!(world.settle(150..250, lock, Outcome::Release(None, "")));
-    assert!(world.summary().problem.unwrap().contains("shard") && world.queue.limit(|_| true).is_some());
-    world.is_shard_full = false;
+    assert!(world.summary().problem.unwrap().contains("the other queues of its coordinator"));
+    assert!(world.queue.limit(|_| true).is_some());
+    world.is_budget_full = false;
     world.queue.check_logs();
     world.run();
     assert_eq!((world.summary().problem, world.offsets(1, 1_000).1.len()), (None, 101));

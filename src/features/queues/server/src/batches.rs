@@ -4,13 +4,13 @@ use bytes::Bytes;
 use std::ops::Range;
 use thalweg_cluster_logs::decode::weight;
 use thalweg_cluster_logs::logs::PartitionRef;
-use thalweg_core::batch::{
-    BatchBuilder, BatchError, BatchRef, HEADER_LEN, Header, ProducerStamp, RecordView,
-};
-use thalweg_core::compression::Compression;
-use thalweg_core::{ErrorCode, Offset, Timestamp};
 use thalweg_proto::internal::v1::QueuedPartition;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::batch::{
+    BatchBuilder, BatchError, BatchRef, HEADER_LEN, Header, ProducerStamp, RecordView,
+};
+use thalweg_types::compression::Compression;
+use thalweg_types::{ErrorCode, Offset, Timestamp};
 
 /// The partition that a coordinator has named.
 pub fn partition_ref(partition: &QueuedPartition) -> Result<PartitionRef, ApiError> {

@@ -6,8 +6,8 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::Offset;
 use thalweg_proto::internal::v1::QueuedPartition;
+use thalweg_types::Offset;
 use tokio::time::Instant;
 
 /// The maximum size of all entries.

@@ -2,21 +2,23 @@
 
 use crate::deliver::{Delivered, LeaveGuard, RETRY_PAUSE, deliver};
 use crate::read::Format;
+use crate::tenants::name_tenants;
 use crate::{Queues, check};
 use std::sync::Arc;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::api::{DEFAULT_ANSWER_BYTES, DEFAULT_MAX_WAIT_MS, millis};
 use thalweg_cluster_logs::caller::{Caller, Protocol};
-use thalweg_coordination::ids::Ids;
-use thalweg_coordination::unexpected_reply;
-use thalweg_core::ErrorCode;
-use thalweg_core::queue::settings::DEAD_LETTER_TOPIC;
-use thalweg_core::queue::{MAX_RECORDS, MAX_TOPICS, MAX_WAIT};
-use thalweg_partition::errors::unknown_topic;
+use thalweg_cluster_logs::errors::unknown_topic;
+use thalweg_cluster_logs::logs::deleted_topics;
+use thalweg_coordinator_client::ids::Ids;
+use thalweg_coordinator_client::unexpected_reply;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::internal::v1::{LeaveQueue, LockHolder, LockRecords, QueueCall, QueueReply};
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::ErrorCode;
+use thalweg_types::queue::settings::{DEAD_LETTER_TOPIC, FILTER, PRIORITY};
+use thalweg_types::queue::{MAX_RECORDS, MAX_TOPICS, MAX_WAIT};
 
 /// The maximum size of one delivery.
 const MAX_BYTES: u32 = 8 << 20;
@@ -63,7 +65,7 @@ impl Queues {
     pub fn configure_queue<'a>(
         &'a self,
         caller: &'a Caller,
-        request: v1::ConfigureQueueRequest,
+        mut request: v1::ConfigureQueueRequest,
     ) -> CallFuture<'a, v1::ConfigureQueueResponse> {
         Box::pin(async move {
             if let Some(topic) = request.set.get(DEAD_LETTER_TOPIC) {
@@ -71,13 +73,43 @@ impl Queues {
                 let may_be_missing = caller.protocol == Protocol::Kafka;
                 check::dead_letter_topic(&self.context, topic.trim(), may_be_missing)?;
             }
+            if let Some(text) = request.set.get(FILTER) {
+                check::filter(text.trim())?;
+            }
+            if let Some(text) = request.set.get(PRIORITY) {
+                check::priority(&self.context, text.trim())?;
+            }
+            if request.names_filter() {
+                self.check_may_filter(caller, &request.group_id).await?;
+            }
             check::added_topics(&self.context, &request.topics)?;
             let topics = request.topics.clone();
+            request.topics = request.added_topics();
             let group = request.group_id.clone();
             let (reply, _) = self.ask(caller, &group, Step::Configure(request)).await?;
             let description = reply.description.ok_or_else(unexpected_reply)?;
-            Ok(v1::ConfigureQueueResponse { settings: description.settings, topics })
+            Ok(v1::ConfigureQueueResponse {
+                settings: description.settings,
+                topics,
+                filter_starts: reply.filter_starts,
+            })
         })
+    }
+
+    /// Checks that the caller may read the queue's topics. The counts of a filtered queue tell what the records contain.
+    async fn check_may_filter(&self, caller: &Caller, group: &str) -> Result<(), ApiError> {
+        if caller.access.reader().is_none() {
+            return Ok(());
+        }
+        let description = match self.ask(caller, group, Step::Describe(Default::default())).await {
+            Err(error) if error.code == ErrorCode::UnknownGroup => return Ok(()),
+            described => described?.0.description.ok_or_else(unexpected_reply)?,
+        };
+        if check::may_read_all(caller, &description) {
+            return Ok(());
+        }
+        let message = "a change of the filter needs the permission read on all topics of the queue";
+        Err(ApiError::new(ErrorCode::PermissionDenied, message).with_field(FILTER))
     }
 
     /// Serves DescribeQueue. Keep the charge as long as the response.
@@ -87,13 +119,18 @@ impl Queues {
         request: v1::DescribeQueueRequest,
     ) -> CallFuture<'a, (v1::DescribeQueueResponse, Charge)> {
         Box::pin(async move {
-            let step = Step::Describe(Default::default());
+            let with_tenants = request.with_tenants && !request.settings_only;
+            let step = Step::Describe(v1::DescribeQueueRequest { with_tenants, ..Default::default() });
             let (reply, charge) = self.ask(caller, &request.group_id, step).await?;
             let mut description = reply.description.ok_or_else(unexpected_reply)?;
             if request.settings_only {
                 description.workers.clear();
                 description.partitions.clear();
             }
+            name_tenants(self, caller, &mut description).await;
+            let topics = description.partitions.iter().map(|one| &one.topic).collect();
+            let deleted = deleted_topics(&*self.logs, topics).await;
+            description.partitions.retain(|one| !deleted.contains(&one.topic));
             description.backlog = v1::QueuePartition::backlog(&description.partitions);
             Ok((description, charge))
         })
@@ -104,7 +141,7 @@ impl Queues {
         Box::pin(async move {
             let step = call.step.ok_or_else(|| ApiError::invalid("step", "it is missing"))?;
             if let Step::Heartbeat(heartbeat) = &step {
-                Ids::of(&self.context, caller).member(&heartbeat.worker_id, "member_id")?;
+                Ids::of(caller).member(&heartbeat.worker_id, "member_id")?;
                 check::number(heartbeat.topics.len(), 0..=MAX_TOPICS, "topics")?;
             }
             let (reply, _) = self.ask(caller, &call.group_id, step).await?;
@@ -120,7 +157,7 @@ impl Queues {
         mut wanted: LockRecords,
     ) -> CallFuture<'a, Delivered> {
         Box::pin(async move {
-            let group = Ids::of(&self.context, caller).group(group, "group_id")?;
+            let group = Ids::of(caller).group(group, "group_id")?;
             wanted.max_bytes = wanted.max_bytes.clamp(1, MAX_BYTES);
             wanted.max_wait_ms = wanted.max_wait_ms.min(millis(MAX_WAIT));
             let delivered = deliver(self, caller, &group, wanted, Format::Batches).await;
@@ -134,7 +171,7 @@ impl Queues {
 
     /// A guard that sends `leave` when it is dropped. `None` if the group id is not valid.
     pub fn leave_on_drop(self: &Arc<Self>, group: &str, leave: LeaveQueue) -> Option<LeaveGuard> {
-        let group = Ids::stored(&self.context).group(group, "group_id").ok()?;
+        let group = Ids::STORED.group(group, "group_id").ok()?;
         Some(LeaveGuard::new(self, &group, leave))
     }
 
@@ -145,11 +182,7 @@ impl Queues {
         group: &str,
         step: Step,
     ) -> Result<(QueueReply, Charge), ApiError> {
-        let ids = if matches!(step, Step::Configure(_)) {
-            Ids::of(&self.context, caller)
-        } else {
-            Ids::stored(&self.context)
-        };
+        let ids = if matches!(step, Step::Configure(_)) { Ids::of(caller) } else { Ids::STORED };
         let group = ids.group(group, "group_id")?;
         self.coordinators.queue_step(caller, &group, step).await
     }

@@ -4,13 +4,16 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use thalweg_cluster_logs::BrokerContext;
-use thalweg_core::config::SchemaValidation;
-use thalweg_core::metadata::features::QUEUE_TOPICS_LEVEL;
-use thalweg_core::metadata::shards::is_reserved;
-use thalweg_core::queue::{LOCK_DURATIONS, MAX_PAUSE, MAX_REASON_BYTES, MAX_RECORDS, MAX_TOPICS};
-use thalweg_core::{ErrorCode, TopicName};
-use thalweg_partition::errors::unknown_topic;
+use thalweg_cluster_logs::caller::Caller;
+use thalweg_cluster_logs::errors::unknown_topic;
+use thalweg_filter::Filter;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::config::SchemaValidation;
+use thalweg_types::internal_topics::is_reserved;
+use thalweg_types::queue::settings::{FILTER, PRIORITY};
+use thalweg_types::queue::{LOCK_DURATIONS, MAX_PAUSE, MAX_REASON_BYTES, MAX_RECORDS, MAX_TOPICS, Priority};
+use thalweg_types::{ErrorCode, TopicName};
 
 /// Checks the topics of a worker.
 pub fn topics(names: &[String], field: &str) -> Result<Vec<v1::TopicPartitions>, ApiError> {
@@ -29,17 +32,24 @@ pub fn added_topics(context: &BrokerContext, names: &[String]) -> Result<(), Api
     if names.is_empty() {
         return Ok(());
     }
-    if context.metadata.image().feature_level() < QUEUE_TOPICS_LEVEL {
-        let message = format!(
-            "adding topics needs feature level {QUEUE_TOPICS_LEVEL}; raise it with: thalweg cluster features upgrade"
-        );
-        return Err(ApiError::new(ErrorCode::IncompatibleFeatureLevel, message));
-    }
     topics(names, "topics")?;
     match missing_topics(context, names).first() {
         Some(missing) => Err(unknown_topic(missing).with_field("topics")),
         None => Ok(()),
     }
+}
+
+/// Checks that the topics of a queue's priorities exist.
+pub fn priority(context: &BrokerContext, text: &str) -> Result<(), ApiError> {
+    // The coordinator checks the syntax of the setting.
+    let Some(priority) = Priority::parse(text) else { return Ok(()) };
+    let image = context.metadata.image();
+    for name in priority.topics().iter().map(TopicName::as_str) {
+        if image.topic(name).is_none() {
+            return Err(unknown_topic(name).with_field(PRIORITY));
+        }
+    }
+    Ok(())
 }
 
 /// The topics that do not exist.
@@ -61,6 +71,18 @@ pub fn selection(context: &BrokerContext, topic: &str, partition: Option<i32>) -
         return Err(ApiError::new(ErrorCode::UnknownPartition, message));
     }
     Ok(())
+}
+
+/// Whether the caller may read all topics of a queue.
+pub fn may_read_all(caller: &Caller, queue: &v1::DescribeQueueResponse) -> bool {
+    queue.topics().into_iter().all(|topic| caller.access.may(Operation::Read, Resource::topic(topic)))
+}
+
+/// Parses the filter of a queue.
+pub fn filter(text: &str) -> Result<Filter, ApiError> {
+    Filter::strict(text).map_err(|error| {
+        ApiError::new(ErrorCode::InvalidConfig, format!("{FILTER}: {error}")).with_field(FILTER)
+    })
 }
 
 /// Checks that a number is in a range.

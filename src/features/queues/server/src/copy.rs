@@ -1,11 +1,12 @@
-//! The headers by which queues recognise the copies that a redrive writes (ADR 57).
+//! The headers by which queues recognise the copies that a redrive writes. The log hides their batches from all other
+//! readers.
 
-use thalweg_core::PartitionId;
-use thalweg_core::batch::{BatchHeader, RecordView};
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::message_id::{self, ID_HEADER, STORED_ID_HEADER};
-use thalweg_core::queue::{Place, REDRIVE_HEADER};
 use thalweg_proto::v1;
+use thalweg_queue_rules::Place;
+use thalweg_types::batch::{BatchHeader, RecordView};
+use thalweg_types::message_id::{self, ID_HEADER, STORED_ID_HEADER};
+use thalweg_types::queue::REDRIVE_HEADER;
+use thalweg_types::{PartitionId, TopicIdPartition};
 
 /// The start of the message ids of copies.
 pub const MESSAGE_ID_PREFIX: &str = "redrive-";
@@ -36,21 +37,22 @@ impl<'a> Origin<'a> {
     /// The origin of a copy in the partition `at`. `None` for other records. Dead letters and forwarded records
     /// can have the headers of a copy, so these count only in their own partition, and at their own offset.
     pub fn of(stored: &RecordView<'a>, at: TopicIdPartition) -> Option<Origin<'a>> {
-        let text = |name: &str| {
-            let header = stored.headers.iter().find(|header| header.key == name.as_bytes())?;
-            str::from_utf8(header.value?).ok()
-        };
-        let queue = text(REDRIVE_HEADER)?;
-        let record = parse_place(text(RECORD_HEADER)?)?;
+        let queue = text(stored, REDRIVE_HEADER)?;
+        let record = parse_place(text(stored, RECORD_HEADER)?)?;
         let (id, _) = message_id::stored(stored)?;
         let is_copy = record.at == at && id.starts_with(MESSAGE_ID_PREFIX.as_bytes());
-        is_copy.then_some(Origin { queue, record, is_compacted: text(COMPACTED_HEADER).is_some() })
+        is_copy.then_some(Origin { queue, record, is_compacted: text(stored, COMPACTED_HEADER).is_some() })
     }
 }
 
-/// Gives a copy its message id and its origin, in place of those of an earlier redrive. A copy without an origin
-/// is a new job for all queues.
-pub fn mark(copy: &mut v1::Record, id: &str, origin: Option<Origin<'_>>) {
+/// Whether a record is a copy that only another queue may deliver.
+pub fn is_for_another_queue(batch: &BatchHeader, stored: &RecordView<'_>, queue: &str) -> bool {
+    batch.attributes.is_for_one_queue() && text(stored, REDRIVE_HEADER) != Some(queue)
+}
+
+/// Gives a copy its queue, its message id and its origin, in place of those of an earlier redrive. A copy without an
+/// origin replaces no dead job.
+pub fn mark(copy: &mut v1::Record, queue: &str, id: &str, origin: Option<Origin<'_>>) {
     copy.headers
         .retain(|header| ![REDRIVE_HEADER, RECORD_HEADER, COMPACTED_HEADER].contains(&header.key.as_str()));
     for header in &mut copy.headers {
@@ -59,14 +61,19 @@ pub fn mark(copy: &mut v1::Record, id: &str, origin: Option<Origin<'_>>) {
         }
     }
     let header = |name: &str, value: String| v1::Header::new(name.as_bytes(), Some(value.into()));
-    if let Some(Origin { queue, record: Place { at, offset }, is_compacted }) = origin {
-        copy.headers.push(header(REDRIVE_HEADER, queue.to_owned()));
+    copy.headers.push(header(REDRIVE_HEADER, queue.to_owned()));
+    if let Some(Origin { record: Place { at, offset }, is_compacted, .. }) = origin {
         copy.headers.push(header(RECORD_HEADER, format!("{}:{}:{offset}", at.topic, at.partition.get())));
         if is_compacted {
             copy.headers.push(header(COMPACTED_HEADER, "true".to_owned()));
         }
     }
     copy.headers.push(header(ID_HEADER, id.to_owned()));
+}
+
+fn text<'a>(stored: &RecordView<'a>, name: &str) -> Option<&'a str> {
+    let header = stored.headers.iter().find(|header| header.key == name.as_bytes())?;
+    str::from_utf8(header.value?).ok()
 }
 
 fn parse_place(text: &str) -> Option<Place> {

@@ -6,14 +6,13 @@ use std::time::Duration;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::logs::OffsetQuery;
 use thalweg_cluster_logs::{BrokerContext, CallFuture};
-use thalweg_coordination::unexpected_reply;
-use thalweg_core::ErrorCode;
-use thalweg_core::metadata::features::REDRIVE_LEVEL;
-use thalweg_core::queue::MAX_RECORDS;
+use thalweg_coordinator_client::unexpected_reply;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::internal::v1::{LockedRange, LockedRecords, QueuedPartition};
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::ErrorCode;
+use thalweg_types::queue::MAX_RECORDS;
 use tokio::time::Instant;
 
 /// How long a retry looks for deleted records at most.
@@ -32,9 +31,26 @@ impl Queues {
             }
             check::selection(&self.context, &request.topic, None)?;
             let group = request.group_id.clone();
+            self.check_not_set_aside(caller, &group, &request.topic).await?;
             let (reply, charge) = self.ask(caller, &group, Step::ListDead(request)).await?;
             Ok((reply.dead.ok_or_else(unexpected_reply)?, charge))
         })
+    }
+
+    /// Fails if the queue's jobs in `topic` are set aside with that topic. An empty name stands for all topics.
+    async fn check_not_set_aside(&self, caller: &Caller, queue: &str, topic: &str) -> Result<(), ApiError> {
+        if !self.context.metadata.image().was_recovered() {
+            return Ok(());
+        }
+        let request = v1::DescribeQueueRequest { group_id: queue.to_owned(), ..Default::default() };
+        let (description, _) = self.describe_queue(caller, request).await?;
+        let mut selected = description.partitions.iter().filter(|one| topic.is_empty() || one.topic == topic);
+        if selected.all(|one| self.context.known_topic(&one.topic).is_some()) {
+            return Ok(());
+        }
+        let message = "a topic of the queue may be set aside, so its dead records are unknown; restore it with \
+                       \"thalweg cluster set-aside restore\", or name another topic";
+        Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, message))
     }
 
     /// Serves GetDeadRecord. Keep the charge as long as the response.
@@ -135,7 +151,6 @@ impl Queues {
                 return Err(ApiError::invalid("all", "set either offset or all"));
             }
             check_selection(&self.context, &request.topic, request.partition, request.offset)?;
-            check_level(&self.context, "discarding dead records")?;
             let group = request.group_id.clone();
             let (reply, _) = self.ask(caller, &group, Step::DiscardDead(request)).await?;
             Ok(v1::DiscardDeadRecordsResponse { records: reply.discarded })
@@ -184,15 +199,4 @@ pub fn check_selection(
         return Err(ApiError::invalid("offset", "an offset is 0 or more"));
     }
     check::selection(context, topic, partition)
-}
-
-/// Checks that queues can store what has become of their dead letters.
-pub fn check_level(context: &BrokerContext, action: &str) -> Result<(), ApiError> {
-    if context.metadata.image().feature_level() >= REDRIVE_LEVEL {
-        return Ok(());
-    }
-    let message = format!(
-        "{action} needs feature level {REDRIVE_LEVEL}; raise it with: thalweg cluster features upgrade"
-    );
-    Err(ApiError::new(ErrorCode::IncompatibleFeatureLevel, message))
 }

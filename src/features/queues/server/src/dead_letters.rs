@@ -12,16 +12,16 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use thalweg_cluster_logs::api::topic_settings;
 use thalweg_cluster_logs::decode::weight;
+use thalweg_cluster_logs::errors::unknown_topic;
 use thalweg_cluster_logs::logs::{AppendRequest, NewRecords, PartitionRef};
 use thalweg_cluster_logs::{BrokerContext, CallFuture};
-use thalweg_core::batch::HEADER_LEN;
-use thalweg_core::compression::Compression;
-use thalweg_core::{Offset, PartitionId};
-use thalweg_partition::errors::unknown_topic;
 use thalweg_proto::internal::v1::{
     CopyDeadLettersRequest, CopyDeadLettersResponse, LockedRange, LockedRecords, QueuedPartition,
 };
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::batch::HEADER_LEN;
+use thalweg_types::compression::Compression;
+use thalweg_types::{Offset, PartitionId};
 use tokio::time::Instant;
 
 /// The maximum number of letters in one call.

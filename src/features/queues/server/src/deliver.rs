@@ -11,15 +11,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::api::millis;
 use thalweg_cluster_logs::caller::{COORDINATOR_WAIT, Caller};
-use thalweg_core::group::GroupId;
-use thalweg_core::metadata::features::LOCK_PREVIEW_LEVEL;
-use thalweg_core::{ErrorCode, Retriable};
-use thalweg_partition::errors::shutting_down;
+use thalweg_cluster_logs::errors::shutting_down;
 use thalweg_proto::internal::v1::leave_queue::Locks;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::internal::v1::{LeaveQueue, LockRecords, LockedRecords, QueueReply};
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::group::GroupId;
+use thalweg_types::{ErrorCode, Retriable};
 use tokio::time::Instant;
 
 /// The pause after a failed attempt to get records.
@@ -174,6 +173,7 @@ pub async fn deliver(
                 return Err(error);
             }
         };
+        caller.access.charge_read_quota(reply.skipped_bytes.try_into().unwrap_or(usize::MAX));
         let is_nothing_locked = reply.locked.is_empty();
         if !reply.storage_error.is_empty() {
             storage_error = Some(ApiError::new(ErrorCode::StorageError, &reply.storage_error));
@@ -216,9 +216,7 @@ async fn read_early(
     wanted: &LockRecords,
     format: Format,
 ) -> Option<(QueueReply, LockedRead)> {
-    if wanted.max_records < MIN_RECORDS_TO_READ_EARLY
-        || queues.context.metadata.image().feature_level() < LOCK_PREVIEW_LEVEL
-    {
+    if wanted.max_records < MIN_RECORDS_TO_READ_EARLY {
         return None;
     }
     let asking = queues.coordinators.queue_step(caller, group, Step::PreviewLocks(lock_id));

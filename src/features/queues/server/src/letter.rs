@@ -3,13 +3,14 @@
 //! A fuzz target includes this file, so it uses nothing else of its crate.
 
 use bytes::Bytes;
-use thalweg_core::TopicId;
-use thalweg_core::config::TopicConfig;
-use thalweg_core::delay::{AFTER_HEADER, AT_HEADER};
-use thalweg_core::message_id::{ID_HEADER, STORED_ID_HEADER};
-use thalweg_core::queue::{DEAD_LETTER_HEADER, letter_checksum};
 use thalweg_proto::internal::v1::QueuedPartition;
 use thalweg_proto::v1;
+use thalweg_queue_rules::letter_checksum;
+use thalweg_types::TopicId;
+use thalweg_types::config::TopicConfig;
+use thalweg_types::delay::{AFTER_HEADER, AT_HEADER};
+use thalweg_types::message_id::{ID_HEADER, STORED_ID_HEADER};
+use thalweg_types::queue::DEAD_LETTER_HEADER;
 
 /// The start of the names of Kafka's headers (KIP-1191).
 const KAFKA_HEADER: &str = "__dlq.errors.";

@@ -16,17 +16,22 @@ mod batches;
 mod cache;
 mod calls;
 mod check;
+mod compaction;
 mod copy;
 mod dead_calls;
 mod dead_letters;
 mod deliver;
+mod findings;
 mod letter;
 mod locked;
 mod read;
+mod readers;
 mod redrive;
 mod retention;
 mod scan;
 mod settle;
+mod sieve;
+mod tenants;
 mod trace;
 mod work;
 
@@ -35,20 +40,22 @@ pub use retention::HeldRetention;
 
 use cache::Cache;
 use std::sync::Arc;
+use thalweg_cluster_logs::selection::Selector;
 use thalweg_cluster_logs::{BrokerContext, Logs};
-use thalweg_coordination::Coordinators;
+use thalweg_coordinator_client::Coordinators;
 
 /// Serves the calls of workers, administrators and coordinators about queues.
 pub struct Queues {
     context: BrokerContext,
     logs: Arc<dyn Logs>,
     coordinators: Arc<dyn Coordinators>,
+    selector: Selector,
     cache: Cache,
 }
 
 impl Queues {
     /// Creates the queues of a broker. Starts no task.
-    pub fn new(logs: Arc<dyn Logs>, coordinators: Arc<dyn Coordinators>) -> Queues {
-        Queues { context: logs.context().clone(), logs, coordinators, cache: Cache::default() }
+    pub fn new(logs: Arc<dyn Logs>, coordinators: Arc<dyn Coordinators>, selector: Selector) -> Queues {
+        Queues { context: logs.context().clone(), logs, coordinators, selector, cache: Cache::default() }
     }
 }

@@ -5,11 +5,11 @@ use crate::read::{Format, PartitionRecords, offsets_of, read};
 use futures_util::{StreamExt, stream};
 use std::ops::Range;
 use std::time::Duration;
-use thalweg_core::Offset;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::internal::v1::{QueueReply, SettleRecords, Undelivered};
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::Offset;
 use tokio::time::Instant;
 
 /// The timeout for reading locked records. It is also at most half of the lock duration.

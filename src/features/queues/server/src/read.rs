@@ -10,10 +10,10 @@ use thalweg_cluster_logs::decode::{self, RecordSelection};
 use thalweg_cluster_logs::logs::{
     Deadlines, Isolation, OffsetQuery, OffsetsRequest, ReadRequest, ReadSource,
 };
-use thalweg_core::batch::{BatchError, BatchIter};
-use thalweg_core::{ErrorCode, Offset};
 use thalweg_proto::internal::v1::{LockedRange, LockedRecords, QueuedPartition};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::batch::{BatchError, BatchIter};
+use thalweg_types::{ErrorCode, Offset};
 use tokio::time::{Instant, timeout_at};
 
 /// The minimum size of one read from the log.
@@ -206,6 +206,7 @@ async fn read_chunk(
     let source = if queues.is_uploaded(&partition, from) { ReadSource::Leader } else { ReadSource::Nearest };
     let request = ReadRequest {
         source,
+        with_redriven_jobs: true,
         max_wait: until.saturating_duration_since(Instant::now()),
         deadline: Some(until),
         ..ReadRequest::one(partition, from, max_bytes)

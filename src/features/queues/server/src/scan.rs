@@ -1,22 +1,25 @@
-//! Tells a coordinator which records a partition has: their offsets, sizes, timestamps and keys.
+//! Tells a coordinator which records a partition has: their offsets, sizes, timestamps, keys and tenants.
 
 use crate::Queues;
 use crate::batches::{for_each_run, partition_ref, unreadable};
-use crate::copy::Origin;
+use crate::copy::{Origin, is_for_another_queue};
+use crate::sieve::Sieve;
 use std::time::Duration;
 use thalweg_cluster_logs::CallFuture;
+use thalweg_cluster_logs::caller::Caller;
+use thalweg_cluster_logs::errors;
 use thalweg_cluster_logs::logs::{
     Deadlines, FoundOffset, Isolation, OffsetQuery, OffsetsRequest, PartitionRef, ReadBatches, ReadRequest,
     ReadSource,
 };
-use thalweg_core::batch::{BatchError, BatchIter, RecordView};
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::partitioner::murmur2;
-use thalweg_core::{LeaderEpoch, Offset, Timestamp};
-use thalweg_partition::errors;
 use thalweg_proto::internal::v1::scan_request::From as Start;
 use thalweg_proto::internal::v1::{ScanRequest, ScanResponse, ScannedBatch, ScannedRecords};
 use thalweg_proto::{ApiError, Detail};
+use thalweg_runtime::blocking;
+use thalweg_types::batch::{BatchError, BatchIter, RecordView};
+use thalweg_types::partitioner::murmur2;
+use thalweg_types::queue::{FairBy, NO_TENANT};
+use thalweg_types::{LeaderEpoch, Offset, Timestamp, TopicIdPartition};
 use tokio::time::Instant;
 
 /// The bytes to read for each wanted record.
@@ -46,7 +49,7 @@ impl CopyRules {
         Origin::of(record, self.at).or_else(|| Origin::of(record, self.source?))
     }
 
-    /// Whether the queue has had the original of a copy. Compaction can remove that before its scan.
+    /// Whether the queue has had the original of a copy from before feature level 20. Compaction can remove that before its scan.
     fn has_had(&self, origin: &Origin<'_>) -> bool {
         origin.record.offset >= self.known_from && !self.is_compacted && !origin.is_compacted
     }
@@ -84,6 +87,7 @@ impl Queues {
             isolation: isolation_of(request),
             // A marker must end the wait: until the queue has passed it, it counts as a waiting record.
             source: ReadSource::LocalLeader,
+            with_redriven_jobs: true,
             max_wait: Duration::from_millis(request.max_wait_ms.into()),
             deadline,
             ..ReadRequest::one(partition.clone(), from, max_bytes as usize)
@@ -105,16 +109,13 @@ impl Queues {
             last_leader_epoch: request.last_leader_epoch,
             log_start_offset: self.logs.local_log_start(&partition).unwrap_or(Offset::ZERO).get(),
             is_at_end: request.max_records > 0 && batches.is_none(),
-            lost_records: 0,
-            replaced_offsets: Vec::new(),
-            batches: Vec::new(),
+            ..ScanResponse::default()
         };
         if request.max_records > 0
             && let Some(batches) = batches
         {
-            let max_inflated_bytes = self.context.config.limits.max_inflated_bytes;
             let copies = self.copy_rules(&partition, from, request);
-            list_records(&mut response, &batches, request, copies, max_inflated_bytes).map_err(unreadable)?;
+            response = self.list(response, batches.clone(), request.clone(), copies, deadline).await?;
             for gap in batches.lost.iter().filter(|gap| gap.next_offset <= response.next_offset) {
                 response.lost_records += (gap.next_offset - gap.first_offset.max(from.get())).max(0);
                 tracing::warn!(
@@ -126,6 +127,37 @@ impl Queues {
                 );
             }
         }
+        Ok(response)
+    }
+
+    /// Adds the queue's records among the batches to the response, and advances its position.
+    async fn list(
+        &self,
+        mut response: ScanResponse,
+        batches: ReadBatches,
+        request: ScanRequest,
+        copies: Option<CopyRules>,
+        deadline: Option<Instant>,
+    ) -> Result<ScanResponse, ApiError> {
+        let max_inflated_bytes = self.context.config.limits.max_inflated_bytes;
+        let mut sieve = Sieve::of(&request)?;
+        let is_slow = sieve.as_ref().is_some_and(|sieve| sieve.is_slow(batches.bytes.len()));
+        let work = move || {
+            let listed =
+                list_records(&mut response, &batches, &request, copies, &mut sieve, max_inflated_bytes);
+            listed.map(|()| (response, sieve))
+        };
+        let listed = if is_slow {
+            blocking::run(work).await.map_err(|error| errors::internal("a scan has failed", error))?
+        } else {
+            work()
+        };
+        let (mut response, sieve) = listed.map_err(unreadable)?;
+        if let Some(sieve) = sieve {
+            let broker = Caller::of_broker(self.context.until(deadline));
+            sieve.finish(&mut response, &self.selector, &broker).await?;
+        }
+        response.records.dedup_by(|next, last| merge(last, next));
         Ok(response)
     }
 
@@ -215,25 +247,26 @@ fn list_records(
     batches: &ReadBatches,
     request: &ScanRequest,
     copies: Option<CopyRules>,
+    sieve: &mut Option<Sieve>,
     max_inflated_bytes: usize,
 ) -> Result<(), BatchError> {
     let from = Offset(response.next_offset);
     let mut records_left = i64::from(request.max_records);
+    let fair_by = FairBy::parse(&request.fair_by);
+    let needs_content = request.with_keys || fair_by.is_some() || sieve.is_some();
     let mut scratch = Vec::new();
     for batch in BatchIter::new(&batches.bytes) {
         let batch = batch?;
         let record_bytes = (batch.bytes.len() / batch.header.record_count.max(1) as usize) as u32;
-        if batch.header.record_count > 1 && !request.with_keys {
-            let offset = batch.header.base_offset.get();
-            response.batches.push(ScannedBatch { offset, end_offset: batch.header.next_offset().get() });
-        }
+        let listed_before = response.records.len();
         let mut is_truncated = false;
-        let must_decode = request.with_keys || Origin::may_be_in(&batch.header);
+        let must_decode = needs_content || Origin::may_be_in(&batch.header);
         for_each_run(&batch, must_decode, &mut scratch, max_inflated_bytes, |run, time, record| {
             let start = run.start.max(from);
             let end = run.end.min(start.advance(records_left));
             is_truncated |= end < run.end;
-            if end <= start {
+            let is_foreign = |record| is_for_another_queue(&batch.header, record, &request.group_id);
+            if end <= start || record.is_some_and(is_foreign) {
                 return;
             }
             if let Some(rules) = copies
@@ -245,20 +278,37 @@ fn list_records(
                     return;
                 }
             }
+            response.next_offset = end.get();
+            response.last_leader_epoch = Some(batch.header.leader_epoch.get());
+            // A redriven copy has replaced its dead job, so no filter may skip it.
+            if let Some((sieve, record)) = sieve.as_mut().zip(record)
+                && !batch.header.attributes.is_for_one_queue()
+            {
+                let is_skipped = sieve.skips(record, &batch.header, record_bytes);
+                if sieve.is_exhausted() {
+                    records_left = 0;
+                }
+                if is_skipped {
+                    return;
+                }
+            }
             let key = if request.with_keys { record.and_then(|record| record.key) } else { None };
             let count = end.get() - start.get();
-            let records = ScannedRecords {
+            let tenant = fair_by.as_ref().zip(record).map(|(fair_by, record)| fair_by.hash_of(record));
+            response.records.push(ScannedRecords {
                 offset: start.get(),
                 count: count as u32,
                 record_bytes,
                 timestamp_ms: time.as_millis(),
                 key_hash: key.map(|key| murmur2(key).cast_unsigned()),
-            };
-            push_or_merge(&mut response.records, records);
-            records_left -= count;
-            response.next_offset = end.get();
-            response.last_leader_epoch = Some(batch.header.leader_epoch.get());
+                tenant_hash: tenant.unwrap_or(NO_TENANT),
+            });
+            records_left = (records_left - count).max(0);
         })?;
+        if batch.header.record_count > 1 && !request.with_keys && response.records.len() > listed_before {
+            let offset = batch.header.base_offset.get();
+            response.batches.push(ScannedBatch { offset, end_offset: batch.header.next_offset().get() });
+        }
         if is_truncated {
             return Ok(());
         }
@@ -269,20 +319,15 @@ fn list_records(
     Ok(())
 }
 
-fn push_or_merge(all: &mut Vec<ScannedRecords>, next: ScannedRecords) {
-    if let Some(last) = all.last_mut()
-        && can_merge(last, &next)
-    {
-        last.count += next.count;
-    } else {
-        all.push(next);
-    }
-}
-
-/// Whether `next` directly follows `last`, with the same key and a similar timestamp and size.
-fn can_merge(last: &ScannedRecords, next: &ScannedRecords) -> bool {
-    last.offset + i64::from(last.count) == next.offset
-        && last.key_hash == next.key_hash
+/// Adds `next` to `last` if it directly follows, with the same key and tenant, and a similar timestamp and size.
+/// Returns whether it has done so.
+fn merge(last: &mut ScannedRecords, next: &ScannedRecords) -> bool {
+    let is_similar = last.offset + i64::from(last.count) == next.offset
+        && (last.key_hash, last.tenant_hash) == (next.key_hash, next.tenant_hash)
         && last.timestamp_ms.abs_diff(next.timestamp_ms) < SAME_TIME_MS
-        && last.record_bytes.abs_diff(next.record_bytes) <= last.record_bytes / 4
+        && last.record_bytes.abs_diff(next.record_bytes) <= last.record_bytes / 4;
+    if is_similar {
+        last.count += next.count;
+    }
+    is_similar
 }

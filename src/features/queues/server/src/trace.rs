@@ -4,9 +4,9 @@ use crate::read::{Format, PartitionRecords};
 use thalweg_cluster_logs::BrokerContext;
 use thalweg_cluster_logs::logs::PartitionRef;
 use thalweg_cluster_logs::trace::{Senders, StepSpan, TracedStep};
-use thalweg_core::PartitionId;
 use thalweg_proto::internal::v1::LockedRange;
 use thalweg_proto::v1;
+use thalweg_types::PartitionId;
 
 /// Makes the span `deliver TOPIC`, which marks the moment at which a worker of any protocol gets records.
 pub fn mark_delivery(context: &BrokerContext, queue: &str, read: &PartitionRecords, format: Format) {

@@ -10,18 +10,18 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::api::{DEFAULT_ANSWER_BYTES, millis};
 use thalweg_cluster_logs::caller::{Access, Caller};
+use thalweg_cluster_logs::errors::shutting_down;
 use thalweg_cluster_logs::stream::{MessageStream, Stopping};
-use thalweg_coordination::ids::{Ids, client_id};
-use thalweg_core::group::GroupId;
-use thalweg_core::queue::{Holder, MAX_RECORDS, MAX_WAIT};
-use thalweg_core::{ErrorCode, Retriable};
-use thalweg_partition::errors::shutting_down;
+use thalweg_coordinator_client::ids::{Ids, client_id};
 use thalweg_proto::internal::v1::leave_queue::Locks;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::internal::v1::{LeaveQueue, LockRecords, QueueHeartbeat};
 use thalweg_proto::v1::work_response::Event;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::group::GroupId;
+use thalweg_types::queue::{Holder, MAX_RECORDS, MAX_WAIT};
+use thalweg_types::{ErrorCode, Retriable};
 use tonic::Status;
 
 /// The time between two heartbeats. It is well below the shortest session.

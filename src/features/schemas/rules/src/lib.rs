@@ -1,4 +1,4 @@
-//! The rules of the schema registry, as pure code (ADR 51).
+//! The rules of the schema registry, as pure code (design/schemas.md).
 //!
 //! [`Parsed`] is a checked schema in Avro, Protobuf or JSON Schema. [`Registry`] is the state of all subjects. It answers
 //! requests, and turns changes into the records of the topic `__schemas`. [`RecordReader`] validates and decodes records
@@ -26,11 +26,11 @@ pub use imports::{declared_id, defined_types, imports, path_of_address};
 pub use parsed::{Parsed, Referenced};
 pub use registry::{
     AllRights, Change, Draft, MAX_VERSIONS, Registry, RegistryFormat, RestoreWarnings, Rights,
-    SourceRegistry, Totals, check_size, check_subject, is_history, takes_ids,
+    SourceRegistry, Totals, check_size, check_subject, takes_ids,
 };
 
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
 
 /// The most bytes of a schema, with its references' names, its metadata and its rules.
 pub const MAX_SCHEMA_BYTES: usize = 1 << 20;

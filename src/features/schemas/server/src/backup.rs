@@ -1,4 +1,4 @@
-//! Saves the registry in the object store, and looks after its copies there (ADR 55).
+//! Saves the registry in the object store, and looks after its copies there (design/tiering.md).
 //!
 //! A copy is deleted only after it was read, and the registry was found to have lost none of its schemas.
 
@@ -12,13 +12,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_core::{ErrorCode, Timestamp, TopicId};
-use thalweg_partition::tier::BrokerTier;
+use thalweg_cluster_logs::local::partitions::BrokerTier;
+use thalweg_object_store::Key;
+use thalweg_object_store::schemas::{SavedCopy, mark_saved};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::{SavedSchemas, SchemaLogPosition};
-use thalweg_schema::{Change, Draft, Registry};
-use thalweg_tier::Key;
-use thalweg_tier::schemas::{SavedCopy, mark_saved};
+use thalweg_schema_rules::{Change, Draft, Registry};
+use thalweg_types::{ErrorCode, Timestamp, TopicId};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tonic_prost::prost::Message;
@@ -107,10 +107,10 @@ impl Saves {
         self.last.lock().take_if(|last| !is_intact(&last.key));
     }
 
-    /// The checked copies before the newest `kept` ones. Those of an earlier registry are never deleted.
-    fn obsolete(&self, mut copies: Vec<SavedCopy>, registry: TopicId, kept: usize) -> Vec<SavedCopy> {
+    /// The checked copies before the newest [`GENERATIONS`]. Those of an earlier registry are never deleted.
+    fn obsolete(&self, mut copies: Vec<SavedCopy>, registry: TopicId) -> Vec<SavedCopy> {
         copies.retain(|copy| copy.registry == registry);
-        copies.truncate(copies.len().saturating_sub(kept));
+        copies.truncate(copies.len().saturating_sub(GENERATIONS));
         // Brokers that save at the same time can write an older state under a later key.
         let current = self.last.lock().as_ref().map(|last| last.key.clone());
         let checks = self.checks.lock();
@@ -156,9 +156,7 @@ impl Schemas {
             // The note can vanish too.
             mark_saved(tier.objects(), tier.owner()).await.map_err(storage_error)?;
             if tier.may_delete() {
-                // Unless deletions are remembered, an older copy would bring deleted versions back.
-                let kept = if self.replica.keeps_history() { GENERATIONS } else { 1 };
-                let obsolete = self.saves.obsolete(copies, registry, kept);
+                let obsolete = self.saves.obsolete(copies, registry);
                 let deleted = SavedCopy::delete(tier.objects(), obsolete).await.map_err(|error| {
                     let message =
                         format!("the newest copy is saved, but older ones cannot be deleted: {error}");
@@ -232,9 +230,7 @@ impl Schemas {
     ) -> Result<(), ApiError> {
         // While the folder has another user, the schemas may be those of a running copy of this cluster.
         let may_add = tier.may_delete();
-        // If the registry cannot remember skipped ids, they would count as deleted in the next round.
-        let may_skip = self.replica.keeps_history();
-        let plan = move |base: &Snapshot| plan_recovery(&base.registry, &copy, may_skip, may_add);
+        let plan = move |base: &Snapshot| plan_recovery(&base.registry, &copy, may_add);
         let caller = Caller::of_broker(Instant::now() + CALL_TIME);
         match self.write_in_parts(&self.replica, &caller, plan).await? {
             Some(id) => Err(not_recovered(saved, id, may_add)),
@@ -247,17 +243,12 @@ impl Schemas {
     }
 }
 
-/// Skips the ids that only the copy knows, and adds their schemas, as far as allowed. The answer is an id
+/// Skips the ids that only the copy knows, and adds their schemas if `may_add`. The answer is an id
 /// that is still lost then.
-fn plan_recovery(
-    base: &Registry,
-    copy: &Registry,
-    may_skip: bool,
-    may_add: bool,
-) -> Result<Change<Option<i32>>, ApiError> {
+fn plan_recovery(base: &Registry, copy: &Registry, may_add: bool) -> Result<Change<Option<i32>>, ApiError> {
     let Some(lost) = base.last_lost_id(copy) else { return Ok(Change { records: Vec::new(), answer: None }) };
     let mut draft = Draft::new(base);
-    if may_skip && lost > base.highest_id() {
+    if lost > base.highest_id() {
         draft.add(base.skip_ids(copy.highest_possible_id()))?;
     }
     if may_add {

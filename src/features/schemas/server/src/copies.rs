@@ -4,13 +4,13 @@ use crate::Schemas;
 use crate::workers::on_worker;
 use bytes::Bytes;
 use std::collections::{BTreeSet, HashMap};
-use thalweg_core::ErrorCode;
-use thalweg_partition::tier::BrokerTier;
+use thalweg_cluster_logs::local::partitions::BrokerTier;
+use thalweg_object_store::schemas::{SavedCopy, was_saved};
+use thalweg_object_store::{Key, TierError};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::SavedSchemas;
-use thalweg_schema::Registry;
-use thalweg_tier::schemas::{SavedCopy, was_saved};
-use thalweg_tier::{Key, TierError};
+use thalweg_schema_rules::Registry;
+use thalweg_types::ErrorCode;
 use tonic_prost::prost::Message;
 
 /// The most copies of a registry that are read at a time. There are more only if they cannot be deleted.

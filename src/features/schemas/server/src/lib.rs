@@ -1,6 +1,6 @@
-//! The schema registry (ADR 51).
+//! The schema registry (design/schemas.md).
 //!
-//! Each broker serves requests from its own copy of the registry, with the rules of `thalweg_schema`. A
+//! Each broker serves requests from its own copy of the registry, with the rules of `thalweg_schema_rules`. A
 //! change is planned on a current copy. The coordinator writes it only if no other change has come between.
 //!
 //! [`Schemas`] also validates the records of writes, decodes and encodes records, and backs up the registry
@@ -9,6 +9,7 @@
 
 mod backup;
 mod copies;
+mod filters;
 mod long_change;
 mod mirror;
 mod records;
@@ -31,12 +32,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::{BrokerContext, CallFuture, LocalBroker};
-use thalweg_coordination::Coordinators;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::DeniedReference;
+use thalweg_coordinator_client::Coordinators;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
-use thalweg_schema::{Change, Codecs, Registry, Rights, check_size, takes_ids};
+use thalweg_schema_rules::{Change, Codecs, Registry, Rights, check_size, takes_ids};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::DeniedReference;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 use tonic_prost::prost::Message;
@@ -80,7 +81,7 @@ impl Schemas {
     /// A registry that has read nothing yet.
     pub fn new(local: Arc<LocalBroker>, coordinators: Arc<dyn Coordinators>) -> Schemas {
         Schemas {
-            context: local.context(),
+            context: local.context.clone(),
             replica: Arc::new(Replica::new(Arc::clone(&local), coordinators)),
             local,
             requests: Semaphore::new(MAX_REQUESTS_KIB),

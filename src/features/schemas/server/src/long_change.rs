@@ -5,10 +5,10 @@ use crate::replica::{Replica, Snapshot, Written};
 use crate::workers::on_worker;
 use std::sync::Arc;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::SchemaRecord;
-use thalweg_schema::Change;
+use thalweg_schema_rules::Change;
+use thalweg_types::ErrorCode;
 use tokio::time::Instant;
 use tonic_prost::prost::Message;
 

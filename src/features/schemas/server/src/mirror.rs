@@ -4,7 +4,7 @@ use crate::Schemas;
 use crate::replica::Snapshot;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_schema::{Registry, SourceRegistry};
+use thalweg_schema_rules::{Registry, SourceRegistry};
 
 impl Schemas {
     /// Makes this registry agree with the source's. Returns what cannot be copied.

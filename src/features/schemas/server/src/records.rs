@@ -8,11 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_core::ErrorCode;
-use thalweg_core::metadata::features::SUBJECT_STRATEGIES_LEVEL;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
-use thalweg_schema::{Encoder, Missed, RecordReader, Rights, Times};
+use thalweg_schema_rules::{Encoder, Missed, RecordReader, Rights, Times};
+use thalweg_types::ErrorCode;
 use tokio::sync::Semaphore;
 use tonic_prost::prost::Message;
 
@@ -32,15 +31,9 @@ impl Schemas {
     ) -> CallFuture<'a, (v1::DecodeRecordsResponse, Charge)> {
         Box::pin(async move {
             let _admitted = self.admit(&request)?;
-            let mut response = self
+            let response = self
                 .with_decoder(caller, move |reader, rights| decode_page(reader, rights, &request))
                 .await?;
-            // An older broker does not take a line with a GUID for a record, and could store it as a value.
-            if self.context.metadata.image().feature_level() < SUBJECT_STRATEGIES_LEVEL {
-                let parts =
-                    response.records.iter_mut().flat_map(|record| [&mut record.key, &mut record.value]);
-                parts.flatten().for_each(|data| data.schema_guid.clear());
-            }
             Ok(self.charged(response))
         })
     }
@@ -117,8 +110,6 @@ impl Schemas {
             Ok(current) if current.position == recent.position => Ok(result),
             Ok(current) => run(current).await.map(|(result, _)| result),
             Err(_) if missed == Missed::PerhapsSchema => Ok(result),
-            // The cluster cannot have a registry yet.
-            Err(error) if error.code == ErrorCode::IncompatibleFeatureLevel => Ok(result),
             Err(error) => {
                 let message =
                     format!("a record names a schema that this broker does not know: {}", error.message);

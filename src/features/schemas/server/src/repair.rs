@@ -1,4 +1,5 @@
-//! Repairs a registry whose log may have lost records (ADR 55). Until then, it takes no change and is not saved.
+//! Repairs a registry whose log may have lost records (design/tiering.md). Until then, it takes no change and
+//! is not saved.
 //!
 //! Each broker tries the repair. The coordinator orders their writes, and the last record of a repair ends it
 //! for all.
@@ -9,10 +10,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_core::{ErrorCode, MetadataVersion};
-use thalweg_partition::tier::{BrokerTier, Work};
+use thalweg_cluster_logs::local::partitions::{BrokerTier, Work};
 use thalweg_proto::ApiError;
-use thalweg_schema::Change;
+use thalweg_schema_rules::Change;
+use thalweg_types::{ErrorCode, MetadataVersion};
 use tokio::time::{Instant, sleep, timeout};
 
 /// The time limit for the calls of one attempt to the coordinator. The next attempt goes on from its writes.
@@ -36,13 +37,13 @@ impl Schemas {
         Box::pin(async move {
             tokio::select! {
                 () = self.repair_losses() => {}
-                () = self.local.engine.shutdown.triggered() => {}
+                () = self.local.context.shutdown.triggered() => {}
             }
         })
     }
 
     async fn repair_losses(&self) {
-        let metadata = &self.local.engine.metadata;
+        let metadata = &self.local.context.metadata;
         let mut versions = metadata.watch();
         let mut repaired = MetadataVersion(0);
         loop {
@@ -120,6 +121,6 @@ impl Schemas {
     }
 
     fn tier(&self) -> Option<&BrokerTier> {
-        self.local.engine.replicas.tier().map(|tier| &**tier)
+        self.local.partitions.tier().map(|tier| &**tier)
     }
 }

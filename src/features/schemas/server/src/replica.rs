@@ -7,15 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::local::{InternalTopic, LocalBroker};
-use thalweg_coordination::{CallOutcome, Coordinators, Repeat, Subject, unexpected_reply};
-use thalweg_core::metadata::features::{SCHEMAS_LEVEL, SHARD_LOSS_LEVEL};
-use thalweg_core::metadata::shards::SCHEMAS_TOPIC;
-use thalweg_core::{ErrorCode, PartitionId, TopicId, TopicPartition};
+use thalweg_coordinator_client::{CallOutcome, Coordinators, Repeat, Subject, unexpected_reply};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::{SchemaLogCall, SchemaLogPosition, SchemaLogReply, SchemaRecord};
-use thalweg_schema::{Registry, is_history};
+use thalweg_schema_rules::Registry;
+use thalweg_types::internal_topics::SCHEMAS_TOPIC;
+use thalweg_types::{ErrorCode, PartitionId, TopicId, TopicPartition};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -115,11 +114,6 @@ impl Replica {
         self.state.lock().answered_at.is_some_and(|at| at.elapsed() < age)
     }
 
-    /// Whether the feature level lets the registry remember deletions, skipped ids and losses.
-    pub fn keeps_history(&self) -> bool {
-        self.local.engine.metadata.image().feature_level() >= SHARD_LOSS_LEVEL
-    }
-
     /// A state that may lack the changes of the last second, or all since the coordinator has last answered.
     /// Only the first call after an idle time waits for the coordinator, and only if its last answer has come.
     pub async fn recent(self: &Arc<Self>, caller: &Caller) -> Arc<Snapshot> {
@@ -168,7 +162,7 @@ impl Replica {
             Ok(state) => state.position.is_none(),
             Err(error) => error.code == ErrorCode::CoordinatorNotAvailable && self.topic_id().is_none(),
         };
-        if is_missing && self.local.engine.metadata.image().was_recovered() {
+        if is_missing && self.local.context.metadata.image().was_recovered() {
             let message = "the controllers were lost or restored, and brokers that are down may have the registry; \
                 start them. If there is no registry to wait for: thalweg schema configure --begin-empty";
             return Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, message));
@@ -242,11 +236,8 @@ impl Replica {
         &self,
         caller: &Caller,
         base: &Snapshot,
-        mut records: Vec<SchemaRecord>,
+        records: Vec<SchemaRecord>,
     ) -> Result<Written, ApiError> {
-        if !self.keeps_history() {
-            records.retain(|record| !is_history(record));
-        }
         if records.is_empty() {
             return Ok(Written::Yes(Arc::new(base.clone())));
         }
@@ -278,7 +269,7 @@ impl Replica {
 
     /// The id of the registry's topic, if this broker's metadata has it.
     pub fn topic_id(&self) -> Option<TopicId> {
-        let image = self.local.engine.metadata.image();
+        let image = self.local.context.metadata.image();
         image.topic(SCHEMAS_TOPIC).filter(|topic| topic.internal).map(|topic| topic.id)
     }
 
@@ -303,15 +294,9 @@ impl Replica {
     /// The partition of the registry. `None` if there is certainly none. `was_seen`: this broker has read it
     /// before.
     async fn shard(&self, was_seen: bool) -> Result<Option<TopicPartition>, ApiError> {
-        let exists = self.local.has_internal_topic(SCHEMAS_TOPIC).await;
-        let image = self.local.engine.metadata.snapshot();
-        if (1..SCHEMAS_LEVEL).contains(&image.feature_level()) {
-            let message = format!(
-                "schemas need feature level {SCHEMAS_LEVEL}; raise it with: thalweg cluster features upgrade"
-            );
-            return Err(ApiError::new(ErrorCode::IncompatibleFeatureLevel, message));
-        }
-        if !exists? && !was_seen {
+        let exists = self.local.has_internal_topic(SCHEMAS_TOPIC).await?;
+        let image = self.local.context.metadata.snapshot();
+        if !exists && !was_seen {
             return Ok(None);
         }
         let topic = image.topic(SCHEMAS_TOPIC).filter(|topic| topic.internal).ok_or_else(|| {

@@ -8,16 +8,16 @@ use crate::workers::{on_worker, with_large_stack};
 use std::collections::BTreeMap;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_core::ErrorCode;
-use thalweg_partition::tier::BrokerTier;
+use thalweg_cluster_logs::local::partitions::BrokerTier;
 use thalweg_proto::ApiError;
-use thalweg_schema::{Change, Draft, Registry, RestoreWarnings, Rights, subjects_of_topic};
+use thalweg_schema_rules::{Change, Draft, Registry, RestoreWarnings, Rights, subjects_of_topic};
+use thalweg_types::ErrorCode;
 
 /// The most ids that a warning names because one cluster has used them twice.
 const MAX_REUSED_IDS: usize = 20;
 
 /// A cluster from which topics are restored.
-struct Source {
+struct SourceCluster {
     saved: SavedRegistry,
     /// The subjects of these topics.
     required: Vec<String>,
@@ -45,7 +45,7 @@ impl Schemas {
                 if let Some(saved) = self.load_all(tier, owner).await? {
                     let last_used_id = last_used_id(tier, owner, &saved.registry);
                     let required = self.subjects_of(saved.registry.clone(), topics.clone()).await?;
-                    sources.push(Source { saved, required, last_used_id });
+                    sources.push(SourceCluster { saved, required, last_used_id });
                 }
             }
             // Such a restore needs no coordinator.
@@ -103,12 +103,12 @@ fn last_used_id(tier: &BrokerTier, owner: &str, saved: &Registry) -> i32 {
 
 fn plan_restore(
     base: &Registry,
-    sources: &[Source],
+    sources: &[SourceCluster],
     rights: &dyn Rights,
 ) -> Result<Change<(usize, RestoreWarnings)>, ApiError> {
     let mut draft = Draft::new(base);
     let mut warnings = RestoreWarnings::default();
-    for Source { saved, required, last_used_id } in sources {
+    for SourceCluster { saved, required, last_used_id } in sources {
         if let Some(key) = &saved.conflicting_registry {
             let message = format!("the old cluster has had two registries; {key} is that of the earlier one");
             return Err(ApiError::new(ErrorCode::PolicyViolation, message));

@@ -1,9 +1,9 @@
 //! [`SubjectRights`]: a caller's permissions on subjects.
 
 use thalweg_cluster_logs::caller::Access;
-use thalweg_core::access::{Operation, Resource, Verdict};
 use thalweg_proto::ApiError;
-use thalweg_schema::Rights;
+use thalweg_schema_rules::Rights;
+use thalweg_types::access::{Operation, Resource, Verdict};
 
 /// A caller's permissions on subjects.
 pub struct SubjectRights<'a>(pub &'a Access);

@@ -1,16 +1,16 @@
-//! Keeps new schemas from getting an id that a saved registry has used (ADR 55).
+//! Keeps new schemas from getting an id that a saved registry has used (design/tiering.md).
 
 use crate::Schemas;
 use crate::copies::{check_never_saved, storage_error};
 use crate::replica::Snapshot;
 use std::time::Duration;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_core::access::MAX_FREELY_IMPORTED_ID;
-use thalweg_partition::tier::BrokerTier;
+use thalweg_cluster_logs::local::partitions::BrokerTier;
+use thalweg_object_store::schemas::SavedCopy;
+use thalweg_object_store::topics;
 use thalweg_proto::ApiError;
-use thalweg_schema::Registry;
-use thalweg_tier::schemas::SavedCopy;
-use thalweg_tier::topics;
+use thalweg_schema_rules::Registry;
+use thalweg_types::access::MAX_FREELY_IMPORTED_ID;
 use tokio::time::timeout;
 
 /// How long a new schema waits for the object store.
@@ -23,11 +23,11 @@ impl Schemas {
     /// before its restore. Any other one is compared with its own copy each time a coordinator has loaded it,
     /// because all volumes may have been restored from snapshots.
     pub(crate) async fn skip_saved_ids(&self, caller: &Caller, base: &Snapshot) -> Result<(), ApiError> {
-        let Some(tier) = self.local.engine.replicas.tier() else { return Ok(()) };
+        let Some(tier) = self.local.partitions.tier() else { return Ok(()) };
         let Some(position) = base.position else { return Ok(()) };
         let is_empty = base.registry.highest_id() == 0;
         let is_compared = !is_empty && *self.compared_generation.lock() == Some(position.generation);
-        if is_compared || !self.replica.keeps_history() {
+        if is_compared {
             return Ok(());
         }
         let found = if is_empty {

@@ -1,10 +1,10 @@
-//! The figures for the broker's metrics.
+//! The statistics for the broker's metrics.
 
 use crate::Schemas;
 use thalweg_cluster_logs::hooks::RecordValidator;
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
-use thalweg_schema::Totals;
+use thalweg_schema_rules::Totals;
+use thalweg_types::ErrorCode;
 
 /// The numbers of writes to one topic that validation has refused.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

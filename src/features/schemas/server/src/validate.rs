@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::{Access, Caller};
+use thalweg_cluster_logs::errors;
 use thalweg_cluster_logs::hooks::RecordValidator;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::batch::{BatchError, BatchIter, Header, check_crc};
-use thalweg_core::config::SchemaValidation;
-use thalweg_partition::errors;
 use thalweg_proto::ApiError;
 use thalweg_proto::v1::produce_request::Payload;
-use thalweg_schema::{Missed, Part, RecordReader, Refusal, Rule};
+use thalweg_schema_rules::{Missed, Part, RecordReader, Refusal, Rule};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::batch::{BatchError, BatchIter, Header, check_crc};
+use thalweg_types::config::SchemaValidation;
 use tokio::time::Instant;
 
 /// The time limit of the calls for one write.
@@ -35,7 +35,7 @@ struct Rules<'a> {
 }
 
 /// How far a reader has checked a write.
-enum Progress {
+enum CheckProgress {
     /// The write has this result.
     Done(Result<(), ApiError>),
     /// The records before this index are valid. The others need a new reader.
@@ -88,11 +88,13 @@ impl Schemas {
         let quick = {
             let mut reader = RecordReader::quick(&recent.registry, &self.codecs);
             let progress = rules.check(&mut reader, access, payload, 0);
-            if reader.missed() == Missed::Nothing { progress } else { Progress::PausedAt(0) }
+            if reader.missed() == Missed::Nothing { progress } else { CheckProgress::PausedAt(0) }
         };
         match quick {
-            Progress::Done(result) => result,
-            Progress::PausedAt(start) => self.apply_in_turns(&caller, access, rules, payload, start).await,
+            CheckProgress::Done(result) => result,
+            CheckProgress::PausedAt(start) => {
+                self.apply_in_turns(&caller, access, rules, payload, start).await
+            }
         }
     }
 
@@ -118,8 +120,8 @@ impl Schemas {
             };
             let (progress, time) = self.with_reader(caller, &self.validators, turn).await?;
             match progress {
-                Progress::Done(result) => return result,
-                Progress::PausedAt(next) => start = next,
+                CheckProgress::Done(result) => return result,
+                CheckProgress::PausedAt(next) => start = next,
             }
             work_time += time;
         }
@@ -138,7 +140,7 @@ impl Rules<'_> {
         access: &Access,
         payload: &Payload,
         start: usize,
-    ) -> Progress {
+    ) -> CheckProgress {
         let first = match payload {
             Payload::Records(set) => {
                 set.records.iter().enumerate().skip(start).find_map(|(index, record)| {
@@ -150,16 +152,16 @@ impl Rules<'_> {
             }
             Payload::RecordBatch(batch) => match self.check_batch(reader, batch, start) {
                 Ok(first) => first,
-                Err(error) => return Progress::Done(Err(errors::of_batch(&error, "record_batch"))),
+                Err(error) => return CheckProgress::Done(Err(errors::of_batch(&error, "record_batch"))),
             },
         };
         match first {
-            None => Progress::Done(Ok(())),
+            None => CheckProgress::Done(Ok(())),
             Some((index, Refusal::Invalid(why))) => {
                 let why = if reader.may_explain(&SubjectRights(access)) { &why } else { HIDDEN_REASON };
-                Progress::Done(Err(ApiError::of_record(index, why)))
+                CheckProgress::Done(Err(ApiError::of_record(index, why)))
             }
-            Some((index, Refusal::NeedsTime)) => Progress::PausedAt(index),
+            Some((index, Refusal::NeedsTime)) => CheckProgress::PausedAt(index),
         }
     }
 

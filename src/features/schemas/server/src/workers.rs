@@ -1,10 +1,10 @@
 //! Runs slow work outside of the caller's task.
 
 use std::sync::Arc;
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
 use thalweg_runtime::blocking;
-use thalweg_schema::STACK_BYTES;
+use thalweg_schema_rules::STACK_BYTES;
+use thalweg_types::ErrorCode;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 

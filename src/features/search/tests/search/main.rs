@@ -4,18 +4,16 @@
 
 use std::sync::Arc;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_cluster_logs::testing::{
-    MemoryBroker, MemoryLogs, append_values, client, client_denied, no_hooks,
-};
 use thalweg_cluster_logs::{CallFuture, ClusterLogs};
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::batch::BatchError;
-use thalweg_core::transaction::Outcome;
-use thalweg_core::{ErrorCode, Offset, ProducerId};
+use thalweg_memory_logs::{MemoryBroker, MemoryLogs, append_values, client, client_denied, no_hooks};
 use thalweg_proto::v1::RecordOutcome;
 use thalweg_proto::{ApiError, v1};
-use thalweg_schema::{AllRights, Codecs, RecordReader, Registry};
+use thalweg_schema_rules::{AllRights, Codecs, RecordReader, Registry};
 use thalweg_search::{DecodingSearch, Matches, SchemaDecoder, Searches};
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::batch::BatchError;
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{ErrorCode, Offset, ProducerId};
 use tokio::time::Instant;
 
 /// A registry without schemas, in which everything is allowed.

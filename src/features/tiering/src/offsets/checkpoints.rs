@@ -1,12 +1,12 @@
 //! Writes new checkpoints, and thins out the old ones.
 
 use super::Snapshot;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_partition::tier::{BrokerTier, Work};
-use thalweg_tier::TierError;
-use thalweg_tier::checkpoint::{self, Checkpoint, CheckpointId, Series};
+use thalweg_cluster_logs::local::partitions::{BrokerTier, Work};
+use thalweg_object_store::TierError;
+use thalweg_object_store::checkpoint::{self, Checkpoint, CheckpointId, Series};
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
 
-pub(super) const THINNING: Work =
+pub(crate) const THINNING: Work =
     Work { name: "old checkpoints", consequence: "old copies of the groups' offsets are not deleted" };
 /// The most checkpoints that one round deletes.
 const DELETED_AT_ONCE: usize = 100;
@@ -53,6 +53,6 @@ async fn thin_out(tier: &BrokerTier, ids: &[CheckpointId], series: Series) {
     // The oldest go first, because their Object Lock ends first.
     let oldest = checkpoint::superfluous(ids, series).into_iter().rev().take(DELETED_AT_ONCE);
     let keys = Vec::from_iter(oldest.map(|id| id.key(tier.owner())));
-    let deleted = thalweg_tier::delete(tier.objects(), keys).await;
+    let deleted = thalweg_object_store::delete(tier.objects(), keys).await;
     tier.report(THINNING, "", &deleted);
 }

@@ -4,12 +4,12 @@ use crate::api_error;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use thalweg_cluster_logs::LocalBroker;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::{PartitionId, TopicId, TopicName};
-use thalweg_partition::tier::BrokerTier;
+use thalweg_cluster_logs::local::partitions::BrokerTier;
+use thalweg_metadata::MetadataImage;
+use thalweg_object_store::checkpoint::LostTopic;
+use thalweg_object_store::topics;
 use thalweg_proto::{ApiError, v1};
-use thalweg_tier::checkpoint::LostTopic;
-use thalweg_tier::topics;
+use thalweg_types::{PartitionId, TopicId, TopicName};
 
 /// The data that exists apart from the metadata. Neither source is enough: a broker with set-aside data can
 /// be down, and a young topic has nothing in the store.
@@ -23,7 +23,7 @@ pub(super) struct Remains {
 impl Remains {
     /// Sends no request unless the metadata was recovered. `within` limits the call to the controllers.
     pub async fn find(local: &LocalBroker, tier: &BrokerTier, within: Duration) -> Result<Remains, ApiError> {
-        if !local.engine.metadata.snapshot().was_recovered() {
+        if !local.context.metadata.snapshot().was_recovered() {
             return Ok(Remains::default());
         }
         let mut stored = topics::topics_of(tier.objects(), tier.owner()).await.map_err(api_error)?;

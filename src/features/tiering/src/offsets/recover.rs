@@ -1,20 +1,24 @@
 //! Brings back the offsets that `__consumer_offsets` has lost, and reports topics whose groups still wait.
 
-use super::checkpoints::THINNING;
-use super::{Choice, Source, TopicOffsets, commit, plan};
+use super::{Choice, SourceTopic, TopicOffsets, import, is_permanent, plan};
 use crate::backup::{describe, load_description};
+use crate::watch::task_spec;
 use crate::{AT_ONCE, Tiering, api_error, count};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::group::{OFFSETS_TOPIC, shard_of};
-use thalweg_core::metadata::tier::{TierChange, TierState};
-use thalweg_core::metadata::{MetadataImage, TopicImage};
-use thalweg_core::{ErrorCode, PartitionId};
-use thalweg_partition::tier::{BrokerTier, Work};
+use thalweg_cluster_logs::local::partitions::{BrokerTier, Work};
+use thalweg_cluster_tasks::Demand;
+use thalweg_metadata::tier::TierChange;
+use thalweg_metadata::{MetadataImage, TopicImage};
+use thalweg_object_store::topics::SavedTopic;
+use thalweg_object_store::{Folder, Manifest};
+use thalweg_offset_import::ImportRule;
 use thalweg_proto::ApiError;
-use thalweg_tier::topics::SavedTopic;
-use thalweg_tier::{Folder, Manifest};
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::shard::shard_of;
+use thalweg_types::tier::TierState;
+use thalweg_types::{ErrorCode, PartitionId};
 
 const RECOVERING: Work = Work {
     name: "lost offsets",
@@ -27,24 +31,25 @@ const RESTORING: Work =
 const TOPICS_AT_ONCE: usize = 1_000;
 
 impl Tiering {
-    /// Runs on every broker and never ends. Only the first active broker does the work.
-    pub(crate) async fn recover_offsets(&self, interval: Duration) {
-        let engine = &self.local.engine;
-        loop {
-            tokio::time::sleep(interval).await;
-            let Ok(tier) = self.tier() else { continue };
-            let image = engine.metadata.snapshot();
-            let is_first = image.active_brokers().next().is_some_and(|first| first.id == engine.me);
-            if !is_first || !image.topics().any(|topic| topic.uses_tier()) {
-                for work in [RECOVERING, RESTORING, THINNING] {
-                    tier.retain_failures(work, |_| false);
-                }
-                continue;
-            }
+    /// Runs the cluster's task that recovers lost offsets. Never ends.
+    pub(crate) async fn recover_offsets(&self, tier: &BrokerTier, interval: Duration) {
+        let task =
+            self.tasks.add(task_spec(RECOVERING.name, "lost offsets of groups are not recovered", interval));
+        let demand = |image: &MetadataImage| {
+            if image.topics().any(|topic| topic.uses_tier()) { Demand::Continuous } else { Demand::Idle }
+        };
+        let attempt = || async move {
+            let image = self.local.context.metadata.snapshot();
             tier.report(RESTORING, "", &check_restores(&image));
             let recovered = recover(self, tier, &image).await;
             tier.report(RECOVERING, "", &recovered);
-        }
+            recovered
+        };
+        let forget_failures = || {
+            tier.retain_failures(RESTORING, |_| false);
+            tier.retain_failures(RECOVERING, |_| false);
+        };
+        task.run(demand, || task.repeat(interval, interval, attempt), forget_failures).await;
     }
 }
 
@@ -99,7 +104,7 @@ async fn recover_topics(
     }
     if !done.is_empty() {
         let change = TierChange::OffsetsRecovered { topics: done, lost_at: image.last_loss_of_offsets() };
-        (tiering.local.tier.propose)(change).await?;
+        tiering.local.partitions.change_tier(change).await?;
     }
     result
 }
@@ -113,8 +118,8 @@ async fn commit_lost(
 ) -> Result<(), ApiError> {
     let shards = image.topic(OFFSETS_TOPIC).map_or(0, |shards| count(shards.partitions.len()));
     offsets.groups.retain(|group, _| image.offsets_wait(topic, shard_of(group.as_str(), shards)).is_some());
-    let failed = commit::commit_groups(tiering, topic, &offsets, commit::Mode::Awaited).await;
-    if let Some((group, error)) = failed.iter().find(|(_, error)| !commit::is_final(error)) {
+    let failed = import(tiering, topic, &offsets, ImportRule::Awaited).await;
+    if let Some((group, error)) = failed.iter().find(|(_, error)| !is_permanent(error)) {
         return Err(ApiError::new(
             error.code,
             format!("{}: the group {group}: {}", topic.name, error.message),
@@ -153,8 +158,8 @@ impl StoredTopic {
         })
     }
 
-    fn source(&self) -> Source<'_> {
-        Source { id: self.topic.id, saved: &self.saved, manifests: &self.manifests }
+    fn source(&self) -> SourceTopic<'_> {
+        SourceTopic { id: self.topic.id, saved: &self.saved, manifests: &self.manifests }
     }
 }
 

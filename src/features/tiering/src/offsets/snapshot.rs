@@ -1,25 +1,21 @@
-//! [`Snapshot`]: reads the offsets of all groups, and then the ends of all tiered partitions.
+//! [`Snapshot`]: turns an export of the offsets in tiered topics into a checkpoint.
 
 use super::lost_topics::Remains;
-use crate::{AT_ONCE, GroupOffsets, Tiering, count};
-use futures_util::{StreamExt, stream};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::{Tiering, count};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_cluster_logs::Logs;
-use thalweg_cluster_logs::caller::Caller;
-use thalweg_cluster_logs::logs::{
-    Deadlines, FoundOffset, Isolation, MAX_PARTITIONS, OffsetQuery, OffsetsRequest, PartitionRef,
-};
-use thalweg_core::group::{OFFSETS_TOPIC, shard_of};
-use thalweg_core::metadata::{MetadataImage, PartitionImage, TopicImage};
-use thalweg_core::{ErrorCode, PartitionId, TopicId};
+use thalweg_cluster_logs::logs::FoundOffset;
+use thalweg_metadata::{MetadataImage, PartitionImage, TopicImage};
+use thalweg_object_store::checkpoint::{Checkpoint, CheckpointTopic, PartitionEnd};
+use thalweg_object_store::topics::{SavedGroups, SavedOffset};
+use thalweg_offset_import::{Export, ExportGaps};
 use thalweg_proto::{ApiError, v1};
-use thalweg_tier::checkpoint::{Checkpoint, CheckpointTopic, PartitionEnd};
-use thalweg_tier::topics::{SavedGroups, SavedOffset};
-use tokio::time::Instant;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::shard::shard_of;
+use thalweg_types::{ErrorCode, PartitionId, TopicId};
 
-/// The time limit of one call to coordinators or leaders.
+/// The time limit of the search for lost topics.
 const CALL_TIME: Duration = Duration::from_secs(5);
 
 /// A new checkpoint, and what it lacks.
@@ -29,32 +25,20 @@ pub(crate) struct Snapshot {
     pub checkpoint: Checkpoint,
     /// The metadata before the offsets were read.
     before: MetadataImage,
-    gaps: Gaps,
-}
-
-/// The offsets that could not be read.
-#[derive(Default)]
-struct Gaps {
-    /// The reason, if not even the list of groups is known.
-    of_all: Option<ApiError>,
-    shards: BTreeSet<PartitionId>,
-    groups: BTreeMap<String, ApiError>,
+    gaps: ExportGaps,
 }
 
 impl Snapshot {
     /// Fails only if the controllers or the object store fail. `before` must be current.
     pub async fn take(tiering: &Tiering, before: &MetadataImage) -> Result<Snapshot, ApiError> {
-        let engine = &tiering.local.engine;
-        let taken_at = engine.clock.now();
-        let (mut offsets, mut gaps) = committed_offsets(&*tiering.groups, before).await;
+        let taken_at = tiering.local.context.clock.now();
+        let begun = tiering.offsets.begin_export(before, TopicImage::uses_tier).await;
         let remains = Remains::find(&tiering.local, tiering.tier()?, CALL_TIME).await?;
-        if !tiering.local.wait_for_current_metadata().await {
-            let message = "the controllers do not confirm the metadata";
-            return Err(ApiError::new(ErrorCode::ControllerNotAvailable, message));
+        let Export { groups, gaps, image, ends } = begun.read_ends().await?;
+        let mut offsets = BTreeMap::new();
+        for (group, committed) in groups {
+            add_group(&mut offsets, &group, committed, before);
         }
-        let image = engine.metadata.snapshot();
-        gaps.shards.extend(image.unreliable_offset_shards(before));
-        let ends = high_watermarks(&*tiering.logs, &image).await;
 
         let unsaved = image.topics().filter(|topic| !topic.internal && !is_uploading(topic));
         let unsaved_topics = unsaved.map(|topic| topic.name.clone()).collect();
@@ -168,47 +152,7 @@ fn is_uploading(topic: &TopicImage) -> bool {
     topic.config.remote_storage_enable && !topic.config.remote_log_copy_disable
 }
 
-fn caller() -> Caller {
-    Caller::of_broker(Instant::now() + CALL_TIME)
-}
-
-/// The committed offsets of all groups in the topics that use the object store.
-async fn committed_offsets(
-    groups: &dyn GroupOffsets,
-    image: &MetadataImage,
-) -> (BTreeMap<TopicId, SavedGroups>, Gaps) {
-    let mut all = BTreeMap::new();
-    let mut gaps = Gaps::default();
-    if image.topic(OFFSETS_TOPIC).is_none() {
-        return (all, gaps);
-    }
-    let request = v1::ListGroupsRequest { allow_partial: true, ..Default::default() };
-    let listed = match groups.list_groups(&caller(), request).await {
-        Ok((listed, _)) => listed,
-        Err(error) => return (all, Gaps { of_all: Some(error), ..gaps }),
-    };
-    gaps.shards.extend(listed.missing_shards.into_iter().map(PartitionId));
-    all.extend(image.topics().filter(|topic| topic.uses_tier()).map(|topic| (topic.id, SavedGroups::new())));
-    let fetch = |group: v1::ListedGroup| async move {
-        let request = v1::FetchOffsetsRequest {
-            group_id: group.group_id.clone(),
-            require_stable: Some(false),
-            ..Default::default()
-        };
-        let fetched = groups.fetch_offsets(&caller(), request).await;
-        (group.group_id, fetched.map(|(response, _)| response.offsets))
-    };
-    let mut fetched = stream::iter(listed.groups).map(fetch).buffer_unordered(AT_ONCE);
-    while let Some((group, result)) = fetched.next().await {
-        match result {
-            Ok(offsets) => add_group(&mut all, &group, offsets, image),
-            Err(error) => _ = gaps.groups.insert(group, error),
-        }
-    }
-    (all, gaps)
-}
-
-/// Adds the offsets of a group to the topics that `all` has.
+/// Adds the offsets of a group to those of their topics.
 fn add_group(
     all: &mut BTreeMap<TopicId, SavedGroups>,
     group: &str,
@@ -219,44 +163,14 @@ fn add_group(
         if offset >= 0
             && let Some(topic) = image.topic(&topic)
             && let Some(state) = topic.partition(PartitionId(partition))
-            && let Some(groups) = all.get_mut(&topic.id)
         {
             // Not every client commits an epoch, and one that has outlived a cluster can commit a wrong one.
             let current = state.leader_epoch.get();
             let leader_epoch = leader_epoch.filter(|epoch| (0..=current).contains(epoch));
             let saved = SavedOffset { partition, offset, metadata, leader_epoch };
-            groups.entry(group.to_owned()).or_default().push(saved);
+            all.entry(topic.id).or_default().entry(group.to_owned()).or_default().push(saved);
         }
     }
-}
-
-/// The high watermarks of the tiered partitions whose leaders respond.
-async fn high_watermarks(
-    logs: &dyn Logs,
-    image: &MetadataImage,
-) -> BTreeMap<(TopicId, PartitionId), FoundOffset> {
-    let mut online = Vec::new();
-    for topic in image.topics().filter(|topic| topic.uses_tier()) {
-        for (index, _) in topic.partitions().filter(|(_, state)| state.is_online()) {
-            online.push(PartitionRef { topic: topic.name.to_string(), topic_id: Some(topic.id), index });
-        }
-    }
-    let mut ends = BTreeMap::new();
-    for partitions in online.chunks(MAX_PARTITIONS) {
-        let request = OffsetsRequest {
-            partitions: partitions.to_vec(),
-            query: OffsetQuery::Latest,
-            isolation: Isolation::ReadUncommitted,
-            deadlines: Deadlines::of_listing(partitions.len(), Instant::now() + CALL_TIME),
-        };
-        let results = logs.offsets(request).await.unwrap_or_default();
-        for (partition, result) in partitions.iter().zip(results) {
-            if let (Some(topic), Ok(found)) = (partition.topic_id, result) {
-                ends.insert((topic, partition.index), found);
-            }
-        }
-    }
-    ends
 }
 
 fn end_of(state: &PartitionImage, found: FoundOffset) -> Option<PartitionEnd> {

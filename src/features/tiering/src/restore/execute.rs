@@ -1,19 +1,20 @@
-//! Carries out a [`Plan`].
+//! Carries out a [`RestorePlan`].
 
 use super::Restore;
 use super::lineage::is_restored_from;
-use super::plan::Plan;
+use super::plan::RestorePlan;
 use super::records::folder;
 use super::topic::{Stage, TopicPlan};
 use crate::{api_error, offsets};
-use thalweg_core::LeaderEpoch;
-use thalweg_core::metadata::tier::{ManifestId, TierChange, TierState};
+use thalweg_metadata::tier::TierChange;
+use thalweg_object_store::{Folder, Manifest};
 use thalweg_proto::ApiError;
-use thalweg_tier::{Folder, Manifest};
+use thalweg_types::LeaderEpoch;
+use thalweg_types::tier::{ManifestId, TierState};
 
 impl Restore<'_> {
     /// Stops at the first error. The stage of each topic then says how far it has come.
-    pub(super) async fn execute(&self, plan: &mut Plan) -> Result<(), ApiError> {
+    pub(super) async fn execute(&self, plan: &mut RestorePlan) -> Result<(), ApiError> {
         // The result of the dry run must not be reported as done.
         plan.schemas = Default::default();
         // The caller may have lost permissions while the objects were checked.
@@ -33,8 +34,7 @@ impl Restore<'_> {
         // This lets the consumers start, so the topics to which they write must exist by now.
         self.progress.begin("restoring the offsets of groups", plan.topics.len());
         for topic in &mut plan.topics {
-            let is_new = topic.stage == Stage::Created;
-            topic.failed_groups = offsets::apply(self.tiering, topic.id, &topic.offsets, is_new).await?;
+            topic.failed_groups = offsets::apply(self.tiering, topic.id, &topic.offsets).await?;
             if topic.stage != Stage::Finished {
                 topic.stage = Stage::Restored;
             }
@@ -69,7 +69,7 @@ impl Restore<'_> {
         offsets::prepare(self.tier, topic.id, &topic.offsets).await.map_err(api_error)
     }
 
-    async fn restore_schemas(&self, plan: &mut Plan) -> Result<(), ApiError> {
+    async fn restore_schemas(&self, plan: &mut RestorePlan) -> Result<(), ApiError> {
         self.progress.begin("restoring schemas", 0);
         if !self.request.without_schemas {
             plan.schemas = self.merge_schemas(plan, false).await?;
@@ -88,7 +88,7 @@ impl Restore<'_> {
 
     async fn create(&self, topic: &mut TopicPlan, partitions: Vec<TierState>) -> Result<(), ApiError> {
         let change = TierChange::Restore { topic: topic.command(&self.request), partitions };
-        if let Err(error) = (self.tiering.local.tier.propose)(change).await {
+        if let Err(error) = self.tiering.local.partitions.change_tier(change).await {
             // The response may be lost, or a run at another broker may have been faster.
             let image = self.current_image().await?;
             match image.topic(topic.name.as_str()) {

@@ -4,9 +4,9 @@ use super::{Request, Response};
 use crate::SMALL_REQUESTS_AT_ONCE;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use thalweg_cluster_logs::CallFuture;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::Reader;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::Reader;
 use tokio::sync::{Mutex, watch};
 
 /// The most jobs that a broker runs or remembers.

@@ -5,7 +5,7 @@
 //! ```
 //! An id is in the metadata, on the disks and in the keys of objects. So the source stays known after any loss.
 
-use thalweg_core::{Timestamp, TopicId};
+use thalweg_types::{Timestamp, TopicId};
 
 const SOURCE_BYTES: usize = 6;
 const TIME_BYTES: usize = 4;

@@ -24,11 +24,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::{ErrorCode, TopicId};
-use thalweg_partition::tier::BrokerTier;
+use thalweg_cluster_logs::local::partitions::BrokerTier;
+use thalweg_metadata::MetadataImage;
 use thalweg_proto::v1::{RestoreStoredTopicsRequest as Request, RestoreStoredTopicsResponse as Response};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::{ErrorCode, TopicId};
 use tokio::time::{Instant, timeout};
 
 /// How long a call waits for the end of its job before it returns the progress.
@@ -90,7 +90,7 @@ impl Tiering {
         let restore = Restore { tiering: &self, tier, caller, request, progress };
         let outcome = tokio::select! {
             biased;
-            () = self.local.engine.shutdown.triggered() => return,
+            () = self.local.context.shutdown.triggered() => return,
             outcome = restore.run() => outcome,
         };
         restore.progress.end(match outcome {
@@ -132,7 +132,7 @@ impl Restore<'_> {
             let message = "the controllers do not confirm the metadata";
             return Err(ApiError::new(ErrorCode::ControllerNotAvailable, message));
         }
-        Ok(local.engine.metadata.snapshot())
+        Ok(local.context.metadata.snapshot())
     }
 }
 

@@ -1,22 +1,21 @@
-//! [`Plan`]: all that a restore will do. Making it changes nothing.
+//! [`RestorePlan`]: all that a restore will do. Making it changes nothing.
 
 use super::Restore;
 use super::topic::{Stage, TopicPlan};
-use crate::{RestoredSchemas, api_error, offsets};
+use crate::{RestoredSchemas, api_error, histories, offsets};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::{Timestamp, TopicName};
+use thalweg_metadata::MetadataImage;
 use thalweg_proto::{ApiError, v1};
-use thalweg_tier::histories;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::{Timestamp, TopicName};
 
 /// The time limit for checking or restoring the schemas.
 const SCHEMAS_TIME: Duration = Duration::from_secs(120);
 
 /// The topics of a restore, and the findings that concern all of them.
 #[derive(Default)]
-pub(super) struct Plan {
+pub(super) struct RestorePlan {
     pub topics: Vec<TopicPlan>,
     pub schemas: RestoredSchemas,
     /// The old clusters whose folders have had several users.
@@ -26,7 +25,7 @@ pub(super) struct Plan {
     pub not_restored: Vec<String>,
 }
 
-impl Plan {
+impl RestorePlan {
     pub fn first_refusal(&self) -> Option<&ApiError> {
         self.topics.iter().find_map(|topic| topic.refusals.first())
     }
@@ -39,10 +38,10 @@ impl Plan {
 
 impl Restore<'_> {
     /// Plans and checks the restore. Problems of single topics are collected in their `refusals`.
-    pub(super) async fn plan(&self) -> Result<Plan, ApiError> {
+    pub(super) async fn plan(&self) -> Result<RestorePlan, ApiError> {
         self.progress.begin("reading the metadata", 0);
         let image = self.current_image().await?;
-        let mut plan = Plan::default();
+        let mut plan = RestorePlan::default();
         let chosen = self.select(&image, &mut plan.not_restored).await?;
         let describe = |candidate| self.describe(&image, candidate);
         plan.topics = self.progress.each("reading descriptions", chosen, describe).await?;
@@ -68,7 +67,7 @@ impl Restore<'_> {
 
     fn check_topics(&self, topics: &mut [TopicPlan], mut image: MetadataImage) -> Result<(), ApiError> {
         let access = &self.caller.access;
-        let now = self.tiering.local.engine.clock.latest();
+        let now = self.tiering.local.context.clock.latest();
         for topic in topics {
             if self.request.skip_denied_groups {
                 let groups = &mut topic.offsets.groups;
@@ -85,10 +84,10 @@ impl Restore<'_> {
     }
 
     /// Chooses the offsets of the groups in the topics of one old cluster.
-    async fn plan_offsets(&self, plan: &mut Plan, owner: &str) -> Result<(), ApiError> {
+    async fn plan_offsets(&self, plan: &mut RestorePlan, owner: &str) -> Result<(), ApiError> {
         self.progress.begin("choosing the offsets of groups", 0);
         let topics = Vec::from_iter(plan.topics.iter_mut().filter(|topic| topic.source.owner == owner));
-        let sources = Vec::from_iter(topics.iter().map(|topic| offsets::Source {
+        let sources = Vec::from_iter(topics.iter().map(|topic| offsets::SourceTopic {
             id: topic.source.id,
             saved: &topic.source.saved,
             manifests: &topic.manifests,
@@ -147,8 +146,8 @@ impl Restore<'_> {
             require_stable: Some(false),
             ..Default::default()
         };
-        let fetched = self.tiering.groups.fetch_offsets(&self.caller, request).await;
-        Ok(fetched.is_ok_and(|(response, _)| !response.offsets.is_empty()).then_some(group))
+        let fetched = self.tiering.offsets.groups().fetch_offsets(&self.caller, request).await;
+        Ok(fetched.is_ok_and(|response| !response.offsets.is_empty()).then_some(group))
     }
 
     /// Lists topics of an old cluster, without the names that the caller may not know.
@@ -164,7 +163,7 @@ impl Restore<'_> {
     /// Adds the schemas of the old clusters to the registry. A dry run has the same result, and adds nothing.
     pub(super) async fn merge_schemas(
         &self,
-        plan: &Plan,
+        plan: &RestorePlan,
         is_dry_run: bool,
     ) -> Result<RestoredSchemas, ApiError> {
         let mut sources: BTreeMap<String, Vec<String>> = BTreeMap::new();

@@ -3,9 +3,9 @@
 use super::Restore;
 use super::topic::{Stage, TopicPlan};
 use crate::{api_error, count};
-use thalweg_core::{ErrorCode, Offset, PartitionId, TopicId};
+use thalweg_object_store::{Folder, Listing, Manifest, Segment, TierError};
 use thalweg_proto::ApiError;
-use thalweg_tier::{Folder, Listing, Manifest, Segment, TierError};
+use thalweg_types::{ErrorCode, Offset, PartitionId, TopicId};
 
 /// The results of the checks of one partition.
 #[derive(Default)]

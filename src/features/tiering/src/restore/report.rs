@@ -1,11 +1,11 @@
-//! Turns a [`Plan`] into the response for the caller.
+//! Turns a [`RestorePlan`] into the response for the caller.
 
 use super::Response;
-use super::plan::Plan;
+use super::plan::RestorePlan;
 use super::topic::{Stage, TopicPlan};
 use crate::count;
-use thalweg_core::Timestamp;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::Timestamp;
 
 /// The most segments in each list of a partition.
 const MAX_LISTED: usize = 100;
@@ -19,8 +19,8 @@ const NEVER_SAVED: [&str; 5] = [
 ];
 
 /// The response for a plan, whether it was carried out or not.
-pub(super) fn of(plan: Plan) -> Response {
-    let Plan { topics, schemas, shared_folders, warnings, mut not_restored } = plan;
+pub(super) fn of(plan: RestorePlan) -> Response {
+    let RestorePlan { topics, schemas, shared_folders, warnings, mut not_restored } = plan;
     if topics.iter().all(TopicPlan::is_own) {
         not_restored.clear();
     } else {

@@ -5,11 +5,11 @@ use super::{Request, Restore};
 use crate::{api_error, list};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::metadata::{MetadataImage, TopicImage};
-use thalweg_core::{ErrorCode, Timestamp, TopicId};
+use thalweg_metadata::{MetadataImage, TopicImage};
+use thalweg_object_store::{TierError, topics};
 use thalweg_proto::{ApiError, v1};
-use thalweg_tier::{TierError, topics};
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::{ErrorCode, Timestamp, TopicId};
 
 /// The relation between a stored topic and this cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

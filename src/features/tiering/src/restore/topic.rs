@@ -9,16 +9,16 @@ use crate::settings::ENABLE;
 use crate::{api_error, count};
 use std::collections::BTreeMap;
 use thalweg_cluster_logs::caller::Access;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::config::TopicConfig;
-use thalweg_core::metadata::command::{CreateTopic, PlacementSpec};
-use thalweg_core::metadata::mirror::REPLACED_BY;
-use thalweg_core::metadata::shards::is_reserved;
-use thalweg_core::metadata::{Command, MetadataImage, TopicImage, dry_run};
-use thalweg_core::{ErrorCode, Moment, Timestamp, TopicId, TopicName};
+use thalweg_metadata::command::{CreateTopic, PlacementSpec};
+use thalweg_metadata::{Command, MetadataImage, TopicImage, dry_run};
+use thalweg_object_store::topics::{self, SavedTopic};
+use thalweg_object_store::{Manifest, Retention};
 use thalweg_proto::ApiError;
-use thalweg_tier::topics::{self, SavedTopic};
-use thalweg_tier::{Manifest, Retention};
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::config::TopicConfig;
+use thalweg_types::internal_topics::is_reserved;
+use thalweg_types::successor::REPLACED_BY;
+use thalweg_types::{ErrorCode, Moment, Timestamp, TopicId, TopicName};
 
 /// How far the restore of a topic has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub(super) enum Stage {
 }
 
 /// The topic in the object store from which a new one is made.
-pub(super) struct Source {
+pub(super) struct OriginalTopic {
     /// The id of its cluster.
     pub owner: String,
     pub id: TopicId,
@@ -46,7 +46,7 @@ pub(super) struct Source {
 
 /// One topic of a restore. The steps of the plan fill it in.
 pub(super) struct TopicPlan {
-    pub source: Source,
+    pub source: OriginalTopic,
     pub name: TopicName,
     pub id: TopicId,
     pub partition_count: usize,
@@ -93,7 +93,7 @@ impl Restore<'_> {
             id: Origin::new(id, saved_at).new_id(),
             partition_count: saved.ends.len().max(with_objects),
             replication_factor: self.request.replication_factor.unwrap_or(count(saved.replication_factor)),
-            source: Source { owner, id, saved, saved_at },
+            source: OriginalTopic { owner, id, saved, saved_at },
             stage: Stage::Planned,
             manifests: Vec::new(),
             findings: Vec::new(),

@@ -7,18 +7,20 @@ use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 use thalweg_cluster_logs::caller::Caller;
+use thalweg_cluster_logs::local::partitions::BrokerTier;
 use thalweg_cluster_logs::logs::{PartitionRef, ReadRequest};
-use thalweg_cluster_logs::testing::{MemoryBroker, append_values, client, no_hooks, values};
 use thalweg_cluster_logs::{CallFuture, Logs};
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::shards::FIXED_SETTINGS;
-use thalweg_core::{ErrorCode, Offset, PartitionId, TopicId};
-use thalweg_partition::tier::BrokerTier;
+use thalweg_cluster_tasks::ClusterTasks;
+use thalweg_memory_groups::MemoryGroups;
+use thalweg_memory_logs::{MemoryBroker, append_values, client, no_hooks, values};
+use thalweg_metadata::shards::FIXED_SETTINGS;
+use thalweg_object_store::StoreLocation;
+use thalweg_object_store::topics::SavedTopic;
+use thalweg_offset_import::OffsetImporter;
 use thalweg_proto::{ApiError, v1};
-use thalweg_runtime::byte_budget::{ByteBudget, Charge};
-use thalweg_tier::StoreLocation;
-use thalweg_tier::topics::SavedTopic;
-use thalweg_tiering::{GroupOffsets, RestoredSchemas, SchemaBackup, Tiering};
+use thalweg_tiering::{RestoredSchemas, SchemaBackup, Tiering, TieringSettings};
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::{ErrorCode, Offset, PartitionId, TopicId};
 
 /// The settings of a topic whose records leave the disk at once, and expire after ten minutes.
 pub const TIERED: [(&str, &str); 4] = [
@@ -33,7 +35,9 @@ const ROUND: Duration = Duration::from_secs(6);
 pub struct Cluster {
     pub broker: MemoryBroker,
     pub tiering: Arc<Tiering>,
-    pub coordinator: Arc<Coordinator>,
+    /// It has the group `g`.
+    groups: Arc<MemoryGroups>,
+    registry: Arc<Registry>,
     logs: Arc<dyn Logs>,
 }
 
@@ -46,20 +50,37 @@ impl Cluster {
     pub fn of(broker: MemoryBroker, is_default: bool) -> Cluster {
         broker.create_topic(OFFSETS_TOPIC, 1, &FIXED_SETTINGS);
         let logs: Arc<dyn Logs> = broker.logs(no_hooks());
-        let coordinator = Arc::new(Coordinator::default());
-        let tiering = Arc::new(Tiering::new(
-            broker.local(),
-            logs.clone(),
-            coordinator.clone(),
-            coordinator.clone(),
-            is_default,
-        ));
-        tokio::spawn(Arc::clone(&tiering).watch(Duration::from_secs(1)));
-        Cluster { broker, tiering, coordinator, logs }
+        let groups = Arc::new(MemoryGroups::default());
+        groups.set("g", "t", 0, 0);
+        let registry = Arc::new(Registry::default());
+        let tiering = start_tiering(&broker, &logs, &groups, &registry, is_default);
+        Cluster { broker, tiering, groups, registry, logs }
+    }
+
+    /// Sets the offset of `g` in partition 0 of `t`.
+    pub fn commit(&self, offset: i64) {
+        self.groups.set("g", "t", 0, offset);
+    }
+
+    /// The offset of `g` in partition 0 of `t`.
+    pub fn committed(&self) -> i64 {
+        self.groups.get("g", "t", 0).unwrap()
+    }
+
+    /// Lets all calls about groups and schemas fail.
+    pub fn stop_coordinator(&self) {
+        *self.registry.is_down.lock() = true;
+        self.groups.fail("", no_coordinator());
+        self.groups.fail("g", no_coordinator());
+    }
+
+    pub fn start_coordinator(&self) {
+        *self.registry.is_down.lock() = false;
+        self.groups.repair();
     }
 
     pub fn stop(self) {
-        self.broker.local().engine.shutdown.trigger();
+        self.broker.local().context.shutdown.trigger();
     }
 
     /// Creates the topic `t`, and uploads these records.
@@ -73,7 +94,7 @@ impl Cluster {
     pub async fn upload(&self, values: &[&str]) {
         let offsets = append_values(&*self.logs, "t", 0, values).await;
         pass_rounds(3).await;
-        let partition = self.broker.local().engine.led_here("t", 0).unwrap();
+        let partition = self.broker.local().partitions.led("t", 0).unwrap();
         assert_eq!(partition.log().log_start_offset(), offsets.end);
     }
 
@@ -88,7 +109,7 @@ impl Cluster {
     /// The description of one of this cluster's topics in the object store.
     pub async fn saved(&self, id: TopicId) -> SavedTopic {
         let local = self.broker.local();
-        let tier = local.engine.replicas.tier().unwrap();
+        let tier = local.partitions.tier().unwrap();
         let (saved, _) = SavedTopic::load(tier.objects(), tier.owner(), id).await.unwrap();
         saved
     }
@@ -102,8 +123,24 @@ impl Cluster {
 
     /// The subjects of the broker's problems.
     pub fn problems(&self) -> Vec<String> {
-        self.broker.local().engine.problems.list(10).into_iter().map(|problem| problem.subject).collect()
+        self.broker.local().context.problems.list(10).into_iter().map(|problem| problem.subject).collect()
     }
+}
+
+pub fn start_tiering(
+    broker: &MemoryBroker,
+    logs: &Arc<dyn Logs>,
+    groups: &Arc<MemoryGroups>,
+    registry: &Arc<Registry>,
+    is_default: bool,
+) -> Arc<Tiering> {
+    let local = broker.local();
+    let tasks = Arc::new(ClusterTasks::of(&local));
+    let offsets = Arc::new(OffsetImporter::new(local.clone(), logs.clone(), groups.clone()));
+    let settings = TieringSettings { location: None, is_default };
+    let tiering = Arc::new(Tiering::new(local, tasks, offsets, registry.clone(), settings));
+    tokio::spawn(Arc::clone(&tiering).watch(Duration::from_secs(1)));
+    tiering
 }
 
 pub async fn pass_rounds(rounds: u32) {
@@ -131,73 +168,28 @@ pub fn files(folder: &Path, wanted: &str) -> Vec<PathBuf> {
     found
 }
 
-/// Serves the group `g`, and a registry to which each restore adds one schema.
+/// A registry to which each restore adds one schema.
 #[derive(Default)]
-pub struct Coordinator {
-    /// The group's offset in partition 0 of `t`.
-    pub offset: Mutex<i64>,
-    pub is_down: Mutex<bool>,
-    /// Whether the next commit comes before the metadata with its topic.
-    pub is_behind: Mutex<bool>,
+pub struct Registry {
+    is_down: Mutex<bool>,
 }
 
-impl Coordinator {
+impl Registry {
     fn respond<T: Send + 'static>(&self, response: T) -> CallFuture<'_, T> {
         Box::pin(async move {
             if *self.is_down.lock() {
-                return Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, "no response"));
+                return Err(no_coordinator());
             }
             Ok(response)
         })
     }
 }
 
-fn no_charge() -> Charge {
-    ByteBudget::new(1).charge(0)
+fn no_coordinator() -> ApiError {
+    ApiError::new(ErrorCode::CoordinatorNotAvailable, "no response")
 }
 
-impl GroupOffsets for Coordinator {
-    fn list_groups<'a>(
-        &'a self,
-        _: &'a Caller,
-        _: v1::ListGroupsRequest,
-    ) -> CallFuture<'a, (v1::ListGroupsResponse, Charge)> {
-        let groups = vec![v1::ListedGroup { group_id: "g".to_owned(), ..Default::default() }];
-        self.respond((v1::ListGroupsResponse { groups, ..Default::default() }, no_charge()))
-    }
-
-    fn fetch_offsets<'a>(
-        &'a self,
-        _: &'a Caller,
-        _: v1::FetchOffsetsRequest,
-    ) -> CallFuture<'a, (v1::FetchOffsetsResponse, Charge)> {
-        let offset = *self.offset.lock();
-        let offsets = vec![v1::CommittedOffset { topic: "t".to_owned(), offset, ..Default::default() }];
-        self.respond((v1::FetchOffsetsResponse { offsets }, no_charge()))
-    }
-
-    fn restore_offsets<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: v1::CommitOffsetsRequest,
-    ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
-        Box::pin(async move { Ok(self.commit_offsets(caller, request).await?.0) })
-    }
-
-    fn commit_offsets<'a>(
-        &'a self,
-        _: &'a Caller,
-        request: v1::CommitOffsetsRequest,
-    ) -> CallFuture<'a, (v1::CommitOffsetsResponse, Charge)> {
-        if std::mem::take(&mut *self.is_behind.lock()) {
-            return Box::pin(async { Err(ApiError::new(ErrorCode::UnknownTopic, "no such topic")) });
-        }
-        *self.offset.lock() = request.offsets[0].offset;
-        self.respond((v1::CommitOffsetsResponse::default(), no_charge()))
-    }
-}
-
-impl SchemaBackup for Coordinator {
+impl SchemaBackup for Registry {
     fn save<'a>(&'a self, _: &'a BrokerTier) -> CallFuture<'a, ()> {
         self.respond(())
     }

@@ -9,10 +9,9 @@ use cluster::{Cluster, TIERED, pass_rounds, segments};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tempfile::TempDir;
-use thalweg_cluster_logs::testing::{MemoryBroker, client};
-use thalweg_core::{ErrorCode, Offset, TopicId};
-use thalweg_partition::tier::raise_start;
+use thalweg_memory_logs::{MemoryBroker, client};
 use thalweg_proto::v1;
+use thalweg_types::{ErrorCode, Offset, TopicId};
 
 const ENABLE: &str = "remote.storage.enable";
 
@@ -63,11 +62,11 @@ async fn the_default_skips_compacted_topics_and_explicit_settings() {
 async fn a_backup_keeps_the_last_offsets_while_the_coordinator_is_down() {
     let folder = TempDir::new().unwrap();
     let old = Cluster::start("old", &folder).await;
-    *old.coordinator.offset.lock() = 1;
+    old.commit(1);
     let id = old.create(&["a", "b"]).await;
     assert_eq!(old.saved(id).await.ends, [Some(2)]);
 
-    *old.coordinator.is_down.lock() = true;
+    old.stop_coordinator();
     old.upload(&["c"]).await;
     let saved = old.saved(id).await;
     assert_eq!(saved.ends, [Some(3)]);
@@ -98,13 +97,13 @@ async fn a_restore_limits_group_offsets_to_the_restored_records() {
     let folder = TempDir::new().unwrap();
     let old = Cluster::start("old", &folder).await;
     let new = Cluster::start("new", &folder).await;
-    *old.coordinator.offset.lock() = 7;
+    old.commit(7);
     let id = old.create(&["a", "b"]).await;
     let restored = new.restore(from_old(id)).await.unwrap();
     assert_eq!(restored.schema_count, 1);
     assert_eq!(restored.partitions[0].end_offset, 2);
     assert_eq!(restored.groups[0].partitions_ahead, 1);
-    assert_eq!(*new.coordinator.offset.lock(), 2);
+    assert_eq!(new.committed(), 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -128,7 +127,7 @@ async fn a_restore_needs_its_schemas_but_not_its_groups() {
     let old = Cluster::start("old", &folder).await;
     let new = Cluster::start("new", &folder).await;
     let mut request = from_old(old.create(&["a"]).await);
-    *new.coordinator.is_down.lock() = true;
+    new.stop_coordinator();
     assert_eq!(new.restore(request.clone()).await.unwrap_err().field.unwrap(), "without_schemas");
     request.without_schemas = true;
     assert!(new.restore(request).await.unwrap().groups[0].error.is_some());
@@ -164,12 +163,12 @@ async fn a_restored_topic_is_not_copied_and_its_deletion_leaves_the_original() {
     assert_eq!(segments(folder.path()), original);
 
     let local = new.broker.local();
-    let partition = local.engine.led_here("t", 0).unwrap();
-    raise_start(&local.tier, &partition, Offset(2)).await.unwrap();
+    let partition = local.partitions.led("t", 0).unwrap();
+    local.partitions.delete_before(&partition, Offset(2)).await.unwrap();
     pass_rounds(16).await;
     new.broker.delete_topic("t");
     pass_rounds(4).await;
-    assert!(local.engine.metadata.snapshot().topics_to_purge().is_empty());
+    assert!(local.context.metadata.snapshot().topics_to_purge().is_empty());
     assert_eq!(segments(folder.path()), original);
 }
 
@@ -208,14 +207,4 @@ async fn nothing_is_deleted_in_a_shared_folder_until_it_is_claimed() {
     pass_rounds(4).await;
     assert!(copy.problems().is_empty());
     assert!(!objects.exists());
-}
-
-#[tokio::test(start_paused = true)]
-async fn offsets_are_restored_also_if_the_coordinator_learns_of_the_topic_late() {
-    let folder = TempDir::new().unwrap();
-    let old = Cluster::start("old", &folder).await;
-    let new = Cluster::start("new", &folder).await;
-    let request = from_old(old.create(&["a"]).await);
-    *new.coordinator.is_behind.lock() = true;
-    assert_eq!(new.restore(request).await.unwrap().groups[0].error, None);
 }

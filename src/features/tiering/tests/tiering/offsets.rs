@@ -1,97 +1,28 @@
 //! Saves and restores the offsets of several groups.
 
-use crate::cluster::{Coordinator, TIERED, pass_rounds};
-use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use crate::cluster::{TIERED, pass_rounds, start_tiering};
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
-use thalweg_cluster_logs::caller::Caller;
-use thalweg_cluster_logs::testing::{MemoryBroker, append_values, client, no_hooks};
-use thalweg_cluster_logs::{CallFuture, Logs};
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::shards::FIXED_SETTINGS;
-use thalweg_core::{ErrorCode, TopicId};
+use thalweg_cluster_logs::Logs;
+use thalweg_memory_groups::MemoryGroups;
+use thalweg_memory_logs::{MemoryBroker, append_values, client, no_hooks};
+use thalweg_metadata::shards::FIXED_SETTINGS;
+use thalweg_object_store::StoreLocation;
 use thalweg_proto::{ApiError, v1};
-use thalweg_runtime::byte_budget::{ByteBudget, Charge};
-use thalweg_tier::StoreLocation;
-use thalweg_tier::histories::{self, Marker, Users};
-use thalweg_tiering::{GroupOffsets, Tiering};
+use thalweg_tiering::Tiering;
+use thalweg_tiering::histories::{self, Marker, Users};
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::{ErrorCode, TopicId};
 
 /// The settings of a topic whose records stay on the disk during a test.
 const LAGGING: [(&str, &str); 1] = [("remote.storage.enable", "true")];
-
-/// Groups with an offset in partition 0 of `t`.
-#[derive(Default)]
-struct Groups {
-    offsets: Mutex<BTreeMap<String, i64>>,
-    /// The group whose calls fail.
-    failing: Mutex<&'static str>,
-}
-
-impl Groups {
-    fn check(&self, group: &str) -> Result<(), ApiError> {
-        if *self.failing.lock() == group {
-            return Err(ApiError::new(ErrorCode::Throttled, "too large"));
-        }
-        Ok(())
-    }
-}
-
-impl GroupOffsets for Groups {
-    fn list_groups<'a>(
-        &'a self,
-        _: &'a Caller,
-        _: v1::ListGroupsRequest,
-    ) -> CallFuture<'a, (v1::ListGroupsResponse, Charge)> {
-        let listed = |id: &String| v1::ListedGroup { group_id: id.clone(), ..Default::default() };
-        let groups = self.offsets.lock().keys().map(listed).collect();
-        let response = v1::ListGroupsResponse { groups, ..Default::default() };
-        Box::pin(async { Ok((response, ByteBudget::new(1).charge(0))) })
-    }
-
-    fn fetch_offsets<'a>(
-        &'a self,
-        _: &'a Caller,
-        request: v1::FetchOffsetsRequest,
-    ) -> CallFuture<'a, (v1::FetchOffsetsResponse, Charge)> {
-        Box::pin(async move {
-            self.check(&request.group_id)?;
-            let committed =
-                |offset| v1::CommittedOffset { topic: "t".to_owned(), offset, ..Default::default() };
-            let offsets = Vec::from_iter(self.offsets.lock().get(&request.group_id).copied().map(committed));
-            Ok((v1::FetchOffsetsResponse { offsets }, ByteBudget::new(1).charge(0)))
-        })
-    }
-
-    fn restore_offsets<'a>(
-        &'a self,
-        _: &'a Caller,
-        request: v1::CommitOffsetsRequest,
-    ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
-        Box::pin(async move {
-            self.check(&request.group_id)?;
-            self.offsets.lock().insert(request.group_id, request.offsets[0].offset);
-            Ok(v1::CommitOffsetsResponse::default())
-        })
-    }
-
-    fn commit_offsets<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: v1::CommitOffsetsRequest,
-    ) -> CallFuture<'a, (v1::CommitOffsetsResponse, Charge)> {
-        Box::pin(
-            async move { Ok((self.restore_offsets(caller, request).await?, ByteBudget::new(1).charge(0))) },
-        )
-    }
-}
 
 struct Cluster {
     id: &'static str,
     broker: MemoryBroker,
     logs: Arc<dyn Logs>,
-    groups: Arc<Groups>,
+    groups: Arc<MemoryGroups>,
     tiering: Arc<Tiering>,
 }
 
@@ -101,10 +32,8 @@ impl Cluster {
         let broker = MemoryBroker::start_with_store(id, objects).await;
         broker.create_topic(OFFSETS_TOPIC, 1, &FIXED_SETTINGS);
         let logs: Arc<dyn Logs> = broker.logs(no_hooks());
-        let groups = Arc::new(Groups::default());
-        let schemas = Arc::new(Coordinator::default());
-        let tiering = Arc::new(Tiering::new(broker.local(), logs.clone(), groups.clone(), schemas, false));
-        tokio::spawn(Arc::clone(&tiering).watch(Duration::from_secs(1)));
+        let groups = Arc::new(MemoryGroups::default());
+        let tiering = start_tiering(&broker, &logs, &groups, &Arc::default(), false);
         Cluster { id, broker, logs, groups, tiering }
     }
 
@@ -119,7 +48,8 @@ impl Cluster {
 
     /// Moves both groups, and lets a round pass.
     async fn commit(&self, offset: i64) {
-        self.groups.offsets.lock().extend(["a", "b"].map(|group| (group.to_owned(), offset)));
+        self.groups.set("a", "t", 0, offset);
+        self.groups.set("b", "t", 0, offset);
         pass_rounds(2).await;
     }
 
@@ -130,7 +60,7 @@ impl Cluster {
     }
 
     fn topic_id(&self) -> TopicId {
-        self.broker.local().engine.metadata.snapshot().topic("t").unwrap().id
+        self.broker.local().context.metadata.snapshot().topic("t").unwrap().id
     }
 
     /// Restores `t`, and returns the offsets of the groups.
@@ -141,11 +71,11 @@ impl Cluster {
             ..Default::default()
         };
         self.tiering.restore_stored_topic(&client(), request).await.unwrap();
-        self.groups.offsets.lock().values().copied().collect()
+        ["a", "b"].into_iter().filter_map(|group| self.groups.get(group, "t", 0)).collect()
     }
 
     fn problems(&self) -> String {
-        self.broker.local().engine.problems.list(10).into_iter().map(|problem| problem.message).collect()
+        self.broker.local().context.problems.list(10).into_iter().map(|problem| problem.message).collect()
     }
 }
 
@@ -153,7 +83,7 @@ impl Cluster {
 async fn a_failing_group_keeps_its_offsets_holds_back_no_other_and_is_reported() {
     let folder = TempDir::new().unwrap();
     let old = Cluster::with_groups(&folder).await;
-    *old.groups.failing.lock() = "a";
+    old.groups.fail("a", ApiError::new(ErrorCode::Throttled, "too large"));
     for offset in 11..=50 {
         old.commit(offset).await;
     }
@@ -161,7 +91,7 @@ async fn a_failing_group_keeps_its_offsets_holds_back_no_other_and_is_reported()
     assert!(std::fs::read_dir(folder.path().join("old/checkpoints")).unwrap().count() < 35);
     assert_eq!(Cluster::start("new", &folder).await.restore_from(&old).await, [10, 50]);
 
-    *old.groups.failing.lock() = "";
+    old.groups.repair();
     pass_rounds(2).await;
     assert_eq!(old.problems(), "");
 }
@@ -186,19 +116,19 @@ async fn an_unfinished_restore_is_reported_and_loses_no_group() {
     let folder = TempDir::new().unwrap();
     let old = Cluster::with_groups(&folder).await;
     let new = Cluster::start("new", &folder).await;
-    *new.groups.failing.lock() = "a";
+    new.groups.fail("a", ApiError::new(ErrorCode::Throttled, "too large"));
     assert_eq!(new.restore_from(&old).await, [10]);
     pass_rounds(3).await;
     assert!(new.problems().contains("the restore of t is not finished"), "{}", new.problems());
     assert_eq!(Cluster::start("third", &folder).await.restore_from(&new).await, [10, 10]);
 
-    *new.groups.failing.lock() = "";
+    new.groups.repair();
     assert_eq!(new.restore_from(&old).await, [10, 10]);
     new.commit(20).await;
     assert_eq!(new.problems(), "");
 
     // A further run serves only the groups without offsets.
-    new.groups.offsets.lock().remove("b");
+    new.groups.remove("b");
     assert_eq!(new.restore_from(&old).await, [20, 10]);
 }
 
@@ -218,8 +148,8 @@ async fn an_idle_cluster_saves_only_what_has_vanished() {
 async fn histories_see_each_other_without_overwriting_their_marks() {
     let folder = TempDir::new().unwrap();
     let store = StoreLocation::Folder(folder.path().to_owned()).open().unwrap();
-    let own = MemoryBroker::start().await.local().engine.metadata.snapshot();
-    let other = MemoryBroker::start().await.local().engine.metadata.snapshot();
+    let own = MemoryBroker::start().await.local().context.metadata.snapshot();
+    let other = MemoryBroker::start().await.local().context.metadata.snapshot();
     let users = || histories::users_without_marking(&*store, "c", &own, true);
     assert!(users().await.is_err());
     for (image, expected) in [(&own, Users::Unmarked), (&other, Users::Others)] {

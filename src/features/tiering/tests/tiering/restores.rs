@@ -5,13 +5,13 @@ use crate::setting;
 use std::fs;
 use std::time::Duration;
 use tempfile::TempDir;
-use thalweg_cluster_logs::testing::{client, client_denied};
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Resource};
+use thalweg_memory_logs::{client, client_denied};
 use thalweg_proto::ApiError;
 use thalweg_proto::v1::{
     RestoreState, RestoreStoredTopicsRequest as Request, RestoreStoredTopicsResponse as Response,
 };
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Operation, Resource};
 
 fn all() -> Request {
     Request { all: true, ..Default::default() }
@@ -23,7 +23,7 @@ async fn disaster() -> (TempDir, Cluster) {
     let old = Cluster::start("old", &folder).await;
     let new = Cluster::start("new", &folder).await;
     old.broker.create_topic("u", 2, &TIERED);
-    *old.coordinator.offset.lock() = 1;
+    old.commit(1);
     old.create(&["a", "b"]).await;
     tokio::time::sleep(Duration::from_secs(200)).await;
     old.upload(&["c"]).await;
@@ -55,7 +55,7 @@ fn refusals(response: &Response) -> Vec<String> {
 }
 
 fn has_topic(cluster: &Cluster, name: &str) -> bool {
-    cluster.broker.local().engine.metadata.snapshot().topic(name).is_some()
+    cluster.broker.local().context.metadata.snapshot().topic(name).is_some()
 }
 
 #[tokio::test(start_paused = true)]
@@ -110,20 +110,20 @@ async fn expiring_records_cause_a_warning_and_need_consent_if_none_would_remain(
 #[tokio::test(start_paused = true)]
 async fn a_repeated_restore_does_the_rest_and_moves_no_group_back() {
     let (_folder, new) = disaster().await;
-    *new.coordinator.is_down.lock() = true;
+    new.stop_coordinator();
     let first = Request { topics: vec!["t".to_owned()], without_schemas: true, ..Default::default() };
     assert!(run(&new, first).await.topics[0].groups[0].error.is_some());
 
-    *new.coordinator.is_down.lock() = false;
+    new.start_coordinator();
     new.upload(&["d"]).await;
     let resumed = run(&new, all()).await;
     assert_eq!(states(&resumed), [RestoreState::Restored; 2]);
     assert_eq!(resumed.topics[0].partitions[0].end_offset, 3);
-    assert_eq!(*new.coordinator.offset.lock(), 1);
+    assert_eq!(new.committed(), 1);
 
-    *new.coordinator.offset.lock() = 3;
+    new.commit(3);
     assert_eq!(states(&run(&new, all()).await), [RestoreState::RestoredBefore; 2]);
-    assert_eq!(*new.coordinator.offset.lock(), 3);
+    assert_eq!(new.committed(), 3);
 
     new.broker.delete_topic("t");
     assert_eq!(states(&run(&new, all()).await), [RestoreState::Restored, RestoreState::RestoredBefore]);
@@ -143,7 +143,7 @@ async fn two_jobs_for_the_same_topics_both_succeed() {
     let (_folder, new) = disaster().await;
     let (first, second) = tokio::join!(run(&new, all()), run(&new, Request { allow_expiry: true, ..all() }));
     assert_eq!([first.error, second.error], [None, None]);
-    assert_eq!(*new.coordinator.offset.lock(), 1);
+    assert_eq!(new.committed(), 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,8 +1,8 @@
 //! The outcomes of the earlier transactions of a transactional id. A partition that has lost a marker asks for
 //! them, and so does a producer that repeats a commit.
 
-use super::marker::Outcome;
 use super::state::ProducerIdentity;
+use thalweg_types::transaction::Outcome;
 
 /// The most runs that are remembered. Older ones are forgotten.
 pub const MAX_RUNS: usize = 32;

@@ -10,9 +10,9 @@
 //! Usually every transaction has its own producer epoch (KIP-890). The decision about a transaction raises the
 //! epoch, the markers carry the new one, and the next transaction uses it. So each late request of an ended
 //! transaction has an older epoch. Producers with Kafka's older protocol keep their epoch: see [`SharedEpoch`].
+#![forbid(unsafe_code)]
 
 mod history;
-mod marker;
 mod marker_history;
 pub mod records;
 mod refused_writes;
@@ -21,17 +21,13 @@ mod shared_epoch;
 pub mod state;
 #[cfg(test)]
 mod tests;
-mod write;
 
-pub use crate::group::TransactionalId;
 pub use history::History;
-pub use marker::{EndMarker, MARKER_BYTES, Outcome, UNKNOWN_MARKER};
 pub use marker_history::{MarkerHistory, MarkerRun};
 pub use records::TransactionRecord;
-pub use refused_writes::{RefusedWrites, TransactionWrite, WriteKind, WriteReport, WriteTarget};
-pub use requests::{Answer, Decision, Init, Join};
+pub use refused_writes::{RefusedWrites, WriteReport};
+pub use requests::{Decision, Init, Join, TransactionResponse};
 pub use shared_epoch::{InSharedEpoch, SharedEpoch};
 pub use state::{
     EpochChange, ProducerIdentity, TopicIds, TransactionMetadata, TransactionPartitions, TransactionState,
 };
-pub use write::{BatchToWrite, TransactionalWrite};

@@ -1,11 +1,12 @@
-//! The outcomes of the transactions in shared epochs, by the numbers of their markers (ADR 43).
+//! The outcomes of the transactions in shared epochs, by the numbers of their markers
+//! (design/transactions.md).
 //!
 //! A partition knows the number of the last marker before its open transaction. The next marker of that epoch has
 //! ended the transaction, so the number tells the outcome if that marker is lost.
 
-use super::marker::Outcome;
 use super::shared_epoch::SharedEpoch;
 use super::state::ProducerIdentity;
+use thalweg_types::transaction::Outcome;
 
 /// The most runs that are kept.
 const MAX_RUNS: usize = 32;
@@ -51,7 +52,7 @@ impl MarkerHistory {
             runs.swap_remove(runs.len() - 2);
         }
         // The partitions of a transaction that began without a history may not know the marker before it.
-        let outcome = Some(marker.outcome).filter(|_| is_first || !runs.is_empty());
+        let outcome = (is_first || !runs.is_empty()).then_some(marker.outcome);
         runs.push(MarkerRun { who: marker.who, last_marker: marker.last_marker, outcome });
         MarkerHistory::of(runs)
     }

@@ -4,19 +4,18 @@
 //! Values are written in version 1, which has tagged fields. Fields that only Thalweg stores have their own
 //! tags. Kafka's tools skip them.
 
-use super::TransactionalId;
 use super::history::History;
-use super::marker::Outcome;
 use super::marker_history::{MarkerHistory, MarkerRun};
 use super::refused_writes::RefusedWrites;
 use super::shared_epoch::SharedEpoch;
 use super::state::{
     EpochChange, ProducerIdentity, TopicIds, TransactionMetadata, TransactionPartitions, TransactionState,
 };
-use crate::group::bytes::{Reader, put_text, put_varint};
-use crate::group::records::{MAX_VALUE_BYTES, RecordError};
-use crate::{MetadataVersion, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName};
 use std::collections::BTreeSet;
+use thalweg_types::shard::bytes::{Reader, put_text, put_varint};
+use thalweg_types::shard::{MAX_VALUE_BYTES, RecordError};
+use thalweg_types::transaction::{Outcome, TransactionalId};
+use thalweg_types::{MetadataVersion, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName};
 
 const KEY: i16 = 0;
 /// The version without tagged fields.
@@ -188,7 +187,7 @@ fn put_tags(to: &mut Vec<u8>, metadata: &TransactionMetadata) {
         markers.push(outcome.map_or(2, |outcome| u8::from(outcome == Outcome::Commit)));
     }
     put(tag::MARKER_HISTORY, &markers, markers.is_empty());
-    if metadata.refused.version > 0 {
+    if metadata.refused != RefusedWrites::default() {
         put(tag::REFUSED_WRITES, &metadata.refused.encode(), false);
     }
     put_varint(to, count);

@@ -1,31 +1,29 @@
 //! The decisions about calls that name a transactional id.
 //!
 //! Each function gets the id's state, the call and the time. It returns the state to store, if it changes,
-//! and how to answer. A repeated call gets the same answer, and changes nothing.
+//! and how to respond. A repeated call gets the same response, and changes nothing.
 
-use super::marker::Outcome;
 use super::records::partitions_bytes;
-use super::refused_writes::{RefusedWrites, WriteReport};
+use super::refused_writes::WriteReport;
 use super::state::{
-    EpochChange, LAST_PRODUCER_EPOCH, ProducerIdentity, TopicIds, TransactionMetadata, TransactionPartitions,
-    TransactionState,
+    EpochChange, ProducerIdentity, TopicIds, TransactionMetadata, TransactionPartitions, TransactionState,
 };
-use crate::metadata::command::Refusal;
-use crate::planted::{Bug, planted};
-use crate::{ErrorCode, LeaseEpoch, MetadataVersion, ProducerId, Timestamp};
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::transaction::{LAST_PRODUCER_EPOCH, Outcome};
+use thalweg_types::{ErrorCode, LeaseEpoch, MetadataVersion, ProducerId, Refusal, Timestamp};
 
-/// What a call changes, and how it is answered.
+/// What a call changes, and its response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decision {
     /// The state to store. `None`: the call changes nothing.
     pub next: Option<TransactionMetadata>,
-    /// How to answer.
-    pub answer: Answer,
+    /// How to respond.
+    pub response: TransactionResponse,
 }
 
-/// How a call is answered.
+/// The response to a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Answer {
+pub enum TransactionResponse {
     /// With this identity, as soon as the id's state is durable.
     Producer(ProducerIdentity),
     /// Decide again when every partition has the marker of the previous transaction.
@@ -34,23 +32,23 @@ pub enum Answer {
 
 type Decided = Result<Decision, Refusal>;
 
-/// Answers without a change.
+/// Responds without a change.
 fn unchanged(identity: ProducerIdentity) -> Decided {
-    Ok(Decision { next: None, answer: Answer::Producer(identity) })
+    Ok(Decision { next: None, response: TransactionResponse::Producer(identity) })
 }
 
-/// Answers a caller whose epoch has ended, and the next one too. The answer is the one that it got or would
+/// Responds to a caller whose epoch has ended, and the next one too. The response is the one that it got or would
 /// have got before: its next call then learns that the server has aborted the next epoch.
 fn successor(known: &TransactionMetadata, who: ProducerIdentity) -> Decided {
     unchanged(known.successor_of(who))
 }
 
-const WAIT: Decision = Decision { next: None, answer: Answer::WhenComplete };
+const WAIT: Decision = Decision { next: None, response: TransactionResponse::WhenComplete };
 
-/// Stores a state, and answers with its producer.
+/// Stores a state, and responds with its producer.
 fn changed(next: TransactionMetadata) -> Decided {
     let identity = next.current().unwrap_or(next.producer);
-    Ok(Decision { next: Some(next), answer: Answer::Producer(identity) })
+    Ok(Decision { next: Some(next), response: TransactionResponse::Producer(identity) })
 }
 
 fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, Refusal> {
@@ -142,7 +140,7 @@ pub struct Join {
     pub who: ProducerIdentity,
     /// The partitions. At least one, unless they are only verified.
     pub partitions: TransactionPartitions,
-    /// The ids of their topics. An older sender tells none.
+    /// The ids of their topics, as far as the sender knows them.
     pub topic_ids: TopicIds,
     /// The metadata in which the sender found the partitions.
     pub metadata_version: MetadataVersion,
@@ -225,33 +223,32 @@ pub fn join(known: Option<&TransactionMetadata>, join: &Join, max_bytes: usize, 
 }
 
 /// Notes what has become of writes of the transaction of `who`. Changes nothing if that is not the current
-/// identity, so that no other producer can spoil a transaction. `max_bytes` is as for [`join`].
+/// identity, so that no other producer can spoil a transaction. Writes that name no producer count for the current
+/// one. `max_bytes` is as for [`join`].
 ///
 /// Errors: `UNKNOWN_TRANSACTIONAL_ID`.
 pub fn report(
     known: Option<&TransactionMetadata>,
-    who: ProducerIdentity,
+    who: Option<ProducerIdentity>,
     report: &WriteReport,
     max_bytes: usize,
     now: Timestamp,
 ) -> Decided {
     let known = existing(known)?;
+    if who.is_some() && who != known.current() {
+        return unchanged(known.producer);
+    }
     let room = max_bytes.saturating_sub(partitions_bytes(&known.partitions));
-    match known.refused.after(report, room).filter(|_| known.current() == Some(who)) {
-        None => unchanged(who),
+    match known.refused.after(report, room) {
+        None => unchanged(known.producer),
         Some(_) if known.state.decided().is_some() => Ok(WAIT),
         Some(refused) => changed(TransactionMetadata { refused, updated_at: now, ..known.clone() }),
     }
 }
 
-/// The refused writes that prevent a commit by `who`. Its broker has found those of `replaced_version` replaced.
-pub fn refused_writes(
-    known: Option<&TransactionMetadata>,
-    who: ProducerIdentity,
-    replaced_version: u32,
-) -> Option<&RefusedWrites> {
-    let refused = &known.filter(|known| known.current() == Some(who))?.refused;
-    (!refused.is_empty() && refused.version != replaced_version).then_some(refused)
+/// Why refused writes prevent a commit by `who`. `None` if they do not.
+pub fn missing_write(known: Option<&TransactionMetadata>, who: ProducerIdentity) -> Option<String> {
+    known.filter(|known| known.current() == Some(who))?.refused.cause()
 }
 
 /// Commits or aborts a transaction. `fresh` is a producer id that nobody uses, or none.

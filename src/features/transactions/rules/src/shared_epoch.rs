@@ -1,13 +1,13 @@
-//! Several transactions in one producer epoch, as in Kafka's older protocol (ADR 43).
+//! Several transactions in one producer epoch, as in Kafka's older protocol (design/transactions.md).
 //!
 //! The epoch cannot tell these transactions apart, so their markers are numbered. A marker's number is above the
 //! coordinator's lease epoch and above all earlier numbers. It is stored in the place of the coordinator epoch, so
 //! each partition knows the number of its last marker, also after a restart.
 
-use super::marker::{Outcome, UNKNOWN_MARKER};
 use super::refused_writes::RefusedWrites;
 use super::state::{ProducerIdentity, TransactionMetadata, TransactionState};
-use crate::{LeaseEpoch, Timestamp};
+use thalweg_types::transaction::{Outcome, UNKNOWN_MARKER};
+use thalweg_types::{LeaseEpoch, Timestamp};
 
 /// Above this number, the next producer of a transactional id gets a new producer id, and the numbers begin again.
 const MANY_MARKERS: i32 = 3 << 29;

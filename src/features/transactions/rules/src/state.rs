@@ -1,20 +1,18 @@
 //! The state of one transactional id, and how it changes.
 
 use super::history::History;
-use super::marker::{EndMarker, Outcome};
 use super::marker_history::MarkerHistory;
 use super::records::partitions_bytes;
 use super::refused_writes::RefusedWrites;
 use super::shared_epoch::SharedEpoch;
-use crate::{
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use thalweg_types::transaction::LAST_PRODUCER_EPOCH;
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{
     LeaseEpoch, MetadataVersion, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicId, TopicName,
     TopicPartition,
 };
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-
-/// The last epoch that a producer can get. The epoch after it is only used for markers.
-pub const LAST_PRODUCER_EPOCH: ProducerEpoch = ProducerEpoch(i16::MAX - 1);
 
 /// A producer id with one of its epochs. Usually each transaction has its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -155,7 +153,7 @@ pub struct TransactionMetadata {
     pub producer: ProducerIdentity,
     /// In `Prepare*`, if the epochs of the producer id are used up: the producer id of the next transaction.
     pub next_producer_id: ProducerId,
-    /// The identity before the current one. A call that names it is late, or is repeated because its answer
+    /// The identity before the current one. A call that names it is late, or is repeated because its response
     /// was lost.
     pub last: ProducerIdentity,
     /// What ended `last`.
@@ -170,7 +168,7 @@ pub struct TransactionMetadata {
     pub history: History,
     /// The newest epoch in which a transaction has ended without a new epoch.
     pub shared: Option<SharedEpoch>,
-    /// The outcomes in shared epochs. Empty below feature level 11.
+    /// The outcomes in shared epochs. Empty in records that were written below feature level 11.
     pub markers: MarkerHistory,
     /// How long a transaction may be open, in milliseconds.
     pub timeout_ms: i32,

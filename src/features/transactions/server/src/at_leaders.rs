@@ -5,13 +5,11 @@ use futures_util::future::{BoxFuture, FutureExt};
 use std::sync::Arc;
 use thalweg_cluster_logs::LocalBroker;
 use thalweg_cluster_logs::logs::Deadlines;
-use thalweg_cluster_logs::peers::failure::Failure;
-use thalweg_cluster_logs::retry::{
-    Leader, Next, PartitionRequest, Retryable, Route, is_forwarded, retry, scatter,
-};
-use thalweg_core::ErrorCode;
+use thalweg_cluster_logs::peers::failure::PeerError;
+use thalweg_cluster_logs::retry::{Leader, Next, PartitionRequest, Retryable, Route, is_forwarded, scatter};
 use thalweg_proto::v1::transaction_service_client::TransactionServiceClient;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
 use tokio::time::Instant;
 
 /// Serves DescribeProducers. Retries temporary errors within [`Deadlines::of_listing`].
@@ -21,7 +19,7 @@ pub async fn describe_producers(
     until: Instant,
 ) -> Result<v1::DescribeProducersResponse, ApiError> {
     if !is_forwarded(request.routing, request.partitions.len(), MAX_PARTITIONS) {
-        return partition::describe_producers(&local.engine, request);
+        return partition::describe_producers(local, request);
     }
     let only_open_transactions = request.only_open_transactions;
     let deadlines = Deadlines::of_listing(request.partitions.len(), until);
@@ -44,9 +42,9 @@ async fn describe_at(
     leader: Leader,
     request: v1::DescribeProducersRequest,
     until: Instant,
-) -> Result<Vec<v1::PartitionProducers>, Failure> {
+) -> Result<Vec<v1::PartitionProducers>, PeerError> {
     let response = match leader {
-        Leader::Local => partition::describe_producers(&local.engine, request).map_err(Failure::of_error)?,
+        Leader::Local => partition::describe_producers(&local, request).map_err(PeerError::of_error)?,
         Leader::Remote(leader) => {
             let call = |channel, request| async move {
                 TransactionServiceClient::new(channel).describe_producers(request).await
@@ -89,7 +87,7 @@ pub async fn abort(
     until: Instant,
 ) -> Result<(), ApiError> {
     let mut call = Abort { local, wanted, until, may_be_aborted: false };
-    retry(&local.engine, until, &mut call).await
+    local.retry(until, &mut call).await
 }
 
 /// An abort between its attempts.
@@ -102,11 +100,11 @@ struct Abort<'a> {
 }
 
 impl Abort<'_> {
-    async fn send(&self) -> Result<(), Failure> {
+    async fn send(&self) -> Result<(), PeerError> {
         match self.local.route(&self.wanted.topic, self.wanted.partition) {
             Route::Local => {
-                let aborted = partition::abort(&self.local.engine, &self.wanted, self.until).await;
-                aborted.map_err(Failure::of_error)
+                let aborted = partition::abort(self.local, &self.wanted, self.until).await;
+                aborted.map_err(PeerError::of_error)
             }
             Route::Remote(leader) => {
                 let partition = Some(self.wanted.clone());
@@ -116,8 +114,8 @@ impl Abort<'_> {
                 };
                 self.local.peers.call(leader, self.until, request, call).await.map(drop)
             }
-            Route::NoLeader(error) => Err(Failure::NotDone(error)),
-            Route::Invalid(error) => Err(Failure::Rejected(error)),
+            Route::NoLeader(error) => Err(PeerError::NotDone(error)),
+            Route::Invalid(error) => Err(PeerError::Rejected(error)),
         }
     }
 }
@@ -128,8 +126,8 @@ impl Retryable for Abort<'_> {
     fn attempt(&mut self) -> BoxFuture<'_, Next<Self::Output>> {
         Box::pin(async move {
             let Err(failure) = self.send().await else { return Next::Done(Ok(())) };
-            let may_retry = !matches!(failure, Failure::Rejected(_));
-            self.may_be_aborted |= matches!(failure, Failure::Unknown(_));
+            let may_retry = !matches!(failure, PeerError::Rejected(_));
+            self.may_be_aborted |= matches!(failure, PeerError::Unknown(_));
             let error = failure.into_error();
             if self.may_be_aborted && error.code == ErrorCode::InvalidTransactionState {
                 return Next::Done(Ok(()));

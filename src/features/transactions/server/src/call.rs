@@ -4,21 +4,19 @@
 //! producer epoch or a number of its own, by which the coordinator recognises a repeated call. An operator's
 //! abort may not be repeated, because the producer may have begun its next transaction.
 
-use super::{check, replaced, shards};
+use super::{check, shards};
 use crate::Transactions;
 use thalweg_cluster_logs::caller::{Caller, Protocol};
 use thalweg_cluster_logs::local::time_left;
 use thalweg_cluster_logs::transaction::{Transaction, check_transactional_id};
-use thalweg_coordination::{Repeat, Subject, unexpected_reply};
-use thalweg_core::metadata::features::SECURE_KAFKA_LEVEL;
-use thalweg_core::transaction::state::LAST_PRODUCER_EPOCH;
-use thalweg_core::transaction::{Outcome, TransactionalId};
-use thalweg_core::{ErrorCode, ProducerId, Retriable, TopicPartition};
+use thalweg_coordinator_client::{Repeat, Subject, unexpected_reply};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::transaction::{LAST_PRODUCER_EPOCH, Outcome, TransactionalId};
+use thalweg_types::{ErrorCode, ProducerId, Retriable, TopicPartition};
 use tokio::time::Instant;
 
 /// Gives a transactional id a producer, and ends the transaction that its last producer left open.
@@ -66,7 +64,6 @@ pub async fn end_in_epoch(
     caller: &Caller,
     request: v1::EndTransactionRequest,
 ) -> Result<v1::EndTransactionResponse, ApiError> {
-    shards::check_level(transactions, SECURE_KAFKA_LEVEL)?;
     let id = check_transactional_id(&request.transactional_id, "transactional_id")?;
     // The end can reach the coordinator after the client has ended the transaction through another broker. So
     // it must name the transaction that is open now.
@@ -100,30 +97,23 @@ async fn decide(
     let fresh_producer_id =
         if is_last_epoch { fresh_producer_id(transactions, caller.until()).await?.get() } else { -1 };
     let needs_all_writes = outcome == Outcome::Commit && caller.protocol != Protocol::Kafka;
-    let mut call = internal::EndTransaction {
+    let call = internal::EndTransaction {
         request: Some(request),
         fresh_producer_id,
         leader_markers,
         open_after,
-        replaced_version: needs_all_writes.then_some(0),
+        needs_all_writes,
     };
     let caller = &caller.within(caller.timeout);
     if needs_all_writes {
-        transactions.reports.wait_until_sent(&transaction, caller.until()).await?;
+        transactions.reports.wait_until_sent(&transaction.id, caller.until()).await?;
     }
-    loop {
-        let refused = match ask_to_end(transactions, caller, &transaction.id, call.clone()).await? {
-            Reply::EndTransaction(answer) => return Ok(answer),
-            Reply::RefusedWrites(refused) => refused,
-            _ => return Err(unexpected_reply()),
-        };
-        let version = refused.version;
-        match replaced::find_missing(transactions, &transaction, refused, caller.until()).await? {
-            None => call.replaced_version = Some(version),
-            Some(cause) => {
-                return abort_incomplete(transactions, caller, &transaction.id, call, &cause).await;
-            }
+    match ask_to_end(transactions, caller, &transaction.id, call.clone()).await? {
+        Reply::EndTransaction(answer) => Ok(answer),
+        Reply::RefusedWrites(refused) => {
+            abort_incomplete(transactions, caller, &transaction.id, call, &refused.cause).await
         }
+        _ => Err(unexpected_reply()),
     }
 }
 
@@ -264,7 +254,7 @@ pub async fn find_outcomes(
 
 /// A producer id that nobody uses.
 pub async fn fresh_producer_id(transactions: &Transactions, until: Instant) -> Result<ProducerId, ApiError> {
-    let within = time_left(until).min(transactions.config.intervals.metadata_wait);
+    let within = time_left(until).min(transactions.context.config.intervals.metadata_wait);
     let id = transactions.local.new_producer_id(within).await?;
     Ok(transactions.owners.bind(id, None))
 }

@@ -1,7 +1,7 @@
 //! Checks of requests from clients. Each error names the invalid field.
 
-use thalweg_core::transaction::Outcome;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::transaction::Outcome;
 
 /// Checks the field `outcome`.
 pub fn outcome(outcome: i32) -> Result<Outcome, ApiError> {

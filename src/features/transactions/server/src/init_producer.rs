@@ -4,9 +4,9 @@ use super::{call, shards};
 use crate::Transactions;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::transaction::{check_producer, check_transactional_id_up_to};
-use thalweg_core::ProducerId;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ProducerId;
 
 /// Serves one call. The coordinator answers when the transaction that the id's last producer left open is
 /// aborted.
@@ -15,7 +15,7 @@ pub async fn init_producer(
     caller: &Caller,
     request: v1::InitProducerRequest,
 ) -> Result<v1::InitProducerResponse, ApiError> {
-    let max_len = caller.max_id_len(&transactions.engine.metadata.image());
+    let max_len = caller.max_id_len();
     let id = check_transactional_id_up_to(max_len, &request.transactional_id, "transactional_id")?;
     if request.producer_id.is_some_and(|id| id != ProducerId::NONE.get()) {
         check_producer(request.producer_id(), request.producer_epoch.unwrap_or(-1))?;

@@ -1,17 +1,16 @@
 //! Adds partitions to a transaction before its first batch is appended there.
 
 use super::markers::MARKERS_PER_YIELD;
-use super::{call, markers, shards};
+use super::{call, markers};
 use crate::Transactions;
 use std::collections::BTreeMap;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::hooks::{EarlyMarkers, JoinMode};
 use thalweg_cluster_logs::transaction::Transaction;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::features::SECURE_KAFKA_LEVEL;
-use thalweg_core::transaction::EndMarker;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::transaction::EndMarker;
 
 /// See [`TransactionHook::join`](thalweg_cluster_logs::hooks::TransactionHook::join).
 pub async fn join(
@@ -23,12 +22,9 @@ pub async fn join(
 ) -> Result<internal::JoinTransactionReply, ApiError> {
     let only_verifies = match mode {
         JoinMode::OwnEpoch => false,
-        JoinMode::SharedEpoch { only_verifies } => {
-            shards::check_level(transactions, SECURE_KAFKA_LEVEL)?;
-            only_verifies
-        }
+        JoinMode::SharedEpoch { only_verifies } => only_verifies,
     };
-    let image = transactions.engine.metadata.snapshot();
+    let image = transactions.context.metadata.snapshot();
     let metadata_version = image.version().get();
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (topic, partition) in partitions {
@@ -36,7 +32,8 @@ pub async fn join(
     }
     let topic = |(topic, partitions): (&str, Vec<i32>)| {
         // The records go to the replica, which may be of an earlier topic than the metadata has.
-        let replica = partitions.first().and_then(|first| transactions.engine.led_here(topic, *first).ok());
+        let replica =
+            partitions.first().and_then(|first| transactions.local.partitions.led(topic, *first).ok());
         let id =
             replica.map(|replica| replica.topic_id()).or_else(|| image.topic(topic).map(|topic| topic.id));
         let topic_id = id.map(|id| id.0.to_vec().into()).unwrap_or_default();
@@ -54,9 +51,6 @@ pub async fn join(
     let joined = call::join(transactions, caller, &transaction.id, request).await?;
     if transactions.owners.is_enforced() {
         transactions.producers.confirm(transaction);
-    }
-    if joined.has_refused_writes {
-        transactions.reports.note_refused_writes(transaction);
     }
     Ok(joined)
 }

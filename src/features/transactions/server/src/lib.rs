@@ -24,7 +24,6 @@ mod outcomes;
 mod partition;
 mod producer_ids;
 mod producers;
-mod replaced;
 mod reports;
 mod resolve;
 mod shards;
@@ -32,7 +31,7 @@ mod watched;
 
 pub use marker_counts::MarkerCounts;
 pub use partition::producer_state;
-pub use watched::{WatchedOffsets, WatchedRecords};
+pub use watched::WatchedWrite;
 
 use futures_util::future::BoxFuture;
 use producers::TransactionalProducers;
@@ -40,19 +39,18 @@ use reports::Reports;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::api::DEFAULT_TIMEOUT;
-use thalweg_cluster_logs::caller::{Caller, Source};
+use thalweg_cluster_logs::caller::{CallOrigin, Caller};
 use thalweg_cluster_logs::config::LogsConfig;
 use thalweg_cluster_logs::hooks::{EarlyMarkers, JoinMode, TransactionHook};
 use thalweg_cluster_logs::local::time_left;
 use thalweg_cluster_logs::transaction::Transaction;
-use thalweg_cluster_logs::{CallFuture, LocalBroker};
-use thalweg_coordination::Coordinators;
-use thalweg_core::ProducerId;
-use thalweg_core::access::Principal;
-use thalweg_partition::Engine;
+use thalweg_cluster_logs::{BrokerContext, CallFuture, LocalBroker};
+use thalweg_coordinator_client::Coordinators;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
-use thalweg_runtime::byte_budget::{ByteBudget, Charge};
+use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::ProducerId;
+use thalweg_types::access::Principal;
 use tokio::time::Instant;
 use tonic_prost::prost::Message as _;
 
@@ -69,10 +67,8 @@ pub trait ProducerOwners: Send + Sync {
 /// The transactions and producer ids of one broker.
 pub struct Transactions {
     local: Arc<LocalBroker>,
+    context: BrokerContext,
     config: Arc<LogsConfig>,
-    engine: Arc<Engine>,
-    /// Limits the bytes of responses.
-    answers: Arc<ByteBudget>,
     coordinators: Arc<dyn Coordinators>,
     owners: Arc<dyn ProducerOwners>,
     marker_counts: MarkerCounts,
@@ -89,9 +85,8 @@ impl Transactions {
         owners: Arc<dyn ProducerOwners>,
     ) -> Transactions {
         Transactions {
+            context: local.context.clone(),
             config: Arc::clone(&local.config),
-            engine: Arc::clone(&local.engine),
-            answers: Arc::clone(&local.answers),
             local,
             coordinators,
             owners,
@@ -129,7 +124,7 @@ impl Transactions {
         })
     }
 
-    /// Commits or aborts a transaction whose producer keeps its epoch (ADR 43).
+    /// Commits or aborts a transaction whose producer keeps its epoch.
     pub fn end_in_epoch<'a>(
         &'a self,
         caller: &'a Caller,
@@ -169,9 +164,9 @@ impl Transactions {
                     let message = "name either the transactional id or the partition, not both";
                     return Err(ApiError::invalid("partition", message));
                 }
-                (Some(wanted), Source::Client) => at_leaders::abort(&self.local, wanted, until).await?,
-                (Some(wanted), Source::Server { .. }) => {
-                    partition::abort(&self.engine, &wanted, until).await?
+                (Some(wanted), CallOrigin::Client) => at_leaders::abort(&self.local, wanted, until).await?,
+                (Some(wanted), CallOrigin::Server { .. }) => {
+                    partition::abort(&self.local, &wanted, until).await?
                 }
                 (None, _) => call::abort(self, caller, &request.transactional_id).await?,
             }
@@ -186,8 +181,8 @@ impl Transactions {
         request: v1::ResolveTransactionRequest,
     ) -> CallFuture<'a, v1::ResolveTransactionResponse> {
         match caller.source {
-            Source::Client => Box::pin(resolve::everywhere(self, caller, request)),
-            Source::Server { .. } => Box::pin(resolve::here(self, caller, request)),
+            CallOrigin::Client => Box::pin(resolve::everywhere(self, caller, request)),
+            CallOrigin::Server { .. } => Box::pin(resolve::here(self, caller, request)),
         }
     }
 
@@ -200,10 +195,10 @@ impl Transactions {
         Box::pin(async move {
             let until = self.local.until(caller.deadline);
             let response = match caller.source {
-                Source::Client => at_leaders::describe_producers(&self.local, request, until).await?,
-                Source::Server { .. } => partition::describe_producers(&self.engine, request)?,
+                CallOrigin::Client => at_leaders::describe_producers(&self.local, request, until).await?,
+                CallOrigin::Server { .. } => partition::describe_producers(&self.local, request)?,
             };
-            let charge = self.answers.charge(response.encoded_len());
+            let charge = self.context.answers.charge(response.encoded_len());
             Ok((response, charge))
         })
     }
@@ -215,15 +210,6 @@ impl Transactions {
         deadline: Option<Instant>,
     ) -> CallFuture<'_, internal::WriteMarkersResponse> {
         Box::pin(markers::write(self, request, deadline))
-    }
-
-    /// Serves another broker's CountRecords. `deadline` is the time by which the response must be sent.
-    pub fn serve_count_records<'a>(
-        &'a self,
-        request: &'a internal::CountRecordsRequest,
-        deadline: Option<Instant>,
-    ) -> CallFuture<'a, internal::CountRecordsResponse> {
-        Box::pin(replaced::count_records(&self.engine, request, self.local.until(deadline)))
     }
 
     /// Looks for transactions with a missing marker once per `interval`, until the shutdown.

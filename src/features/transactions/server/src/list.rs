@@ -4,15 +4,15 @@ use super::{call, shards};
 use crate::Transactions;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::transaction::check_transactional_id;
-use thalweg_coordination::for_each::for_each;
-use thalweg_coordination::{ShardReplies, unexpected_reply};
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
+use thalweg_coordinator_client::for_each::for_each;
+use thalweg_coordinator_client::{ShardReplies, unexpected_reply};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::internal_topics::TRANSACTIONS_TOPIC;
 
 /// The most states that a ListTransactions may name.
 const MAX_STATES: usize = 16;
@@ -38,7 +38,7 @@ pub async fn list(
     }
     if !shards::exists(transactions).await? {
         // No transactional id was used yet.
-        return Ok((v1::ListTransactionsResponse::default(), transactions.answers.charge(0)));
+        return Ok((v1::ListTransactionsResponse::default(), transactions.context.answers.charge(0)));
     }
     loop {
         let call = |shards: Vec<i32>| {
@@ -47,7 +47,7 @@ pub async fn list(
         let ShardReplies { replies, missing_shards, charge } =
             transactions.coordinators.list(caller, TRANSACTIONS_TOPIC, request.allow_partial, &call).await?;
         let replies = replies.into_iter().map(listings).collect::<Result<Vec<_>, _>>()?;
-        let (mut transactions, end) = merge(replies, &request.page_token)?;
+        let (mut transactions, end) = merge(replies, &request.page_token);
         // The token is an id, so it must be one that the caller may see.
         let may_see = |id: &str| caller.access.may(Operation::Describe, Resource::transactional_id(id));
         transactions.retain(|one| may_see(&one.transactional_id));
@@ -75,20 +75,16 @@ fn listings(reply: Reply) -> Result<Vec<v1::TransactionListing>, ApiError> {
 fn merge(
     replies: Vec<Vec<v1::TransactionListing>>,
     after: &str,
-) -> Result<(Vec<v1::TransactionListing>, Option<String>), ApiError> {
+) -> (Vec<v1::TransactionListing>, Option<String>) {
     let full = replies.iter().filter(|reply| reply.len() >= MAX_LISTED);
     let end = full.filter_map(|reply| Some(reply.last()?.transactional_id.clone())).min();
-    if end.as_deref().is_some_and(|end| end <= after) {
-        let message = format!("a coordinator of an older version lists only its first {MAX_LISTED} ids");
-        return Err(ApiError::invalid("page_token", message));
-    }
     let is_on_page = |id: &str| id > after && end.as_deref().is_none_or(|end| id <= end);
     let mut page: Vec<_> =
         replies.into_iter().flatten().filter(|one| is_on_page(&one.transactional_id)).collect();
     page.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
     // If a shard moved between two answers, both may list its ids.
     page.dedup_by(|a, b| a.transactional_id == b.transactional_id);
-    Ok((page, end))
+    (page, end)
 }
 
 /// Serves DescribeTransactions. If the request names exactly one id, its error is the error of the call. Keep
@@ -124,10 +120,9 @@ mod tests {
 
     #[test]
     fn a_page_ends_where_the_first_full_reply_ends() {
-        let replies = || vec![reply(1..=MAX_LISTED), reply([0, 20_000].into_iter())];
-        assert_eq!(merge(replies(), "").unwrap(), (reply(0..=MAX_LISTED), Some("10000".to_owned())));
+        let replies = vec![reply(1..=MAX_LISTED), reply([0, 20_000].into_iter())];
+        assert_eq!(merge(replies, ""), (reply(0..=MAX_LISTED), Some("10000".to_owned())));
         let rest = vec![reply(10_001..10_002), reply([0, 20_000].into_iter())];
-        assert_eq!(merge(rest, "10000").unwrap(), (reply([10_001, 20_000].into_iter()), None));
-        assert!(merge(replies(), "10000").is_err(), "an older coordinator ignores the token");
+        assert_eq!(merge(rest, "10000"), (reply([10_001, 20_000].into_iter()), None));
     }
 }

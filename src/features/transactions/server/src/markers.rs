@@ -20,15 +20,15 @@ use std::time::Duration;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::local::acks::{timed_out, wait_for_acks};
 use thalweg_cluster_logs::transaction::check_producer;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{Moment, PartitionId, TopicName, TopicPartition};
 use thalweg_partition::append::{Acks, Progress, Write};
 use thalweg_partition::errors;
 use thalweg_partition::replicas::{Partition, Role};
 use thalweg_partition::transaction::{MarkerHold, append_marker, append_marker_before_records};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{Moment, PartitionId, TopicName, TopicPartition};
 use tokio::time::Instant;
 
 /// The most partitions in one request.
@@ -156,9 +156,9 @@ fn append<T>(
     marker: &EndMarker,
     how: fn(&Arc<Partition>, &Role, &EndMarker, Moment) -> Result<T, ApiError>,
 ) -> Result<T, ApiError> {
-    let found = transactions.engine.led_here(topic, partition)?;
-    let role = found.leading().ok_or_else(|| transactions.engine.not_led_here(topic, partition))?;
-    let now = transactions.engine.clock.moment();
+    let found = transactions.local.partitions.led(topic, partition)?;
+    let role = found.leading().ok_or_else(|| transactions.local.partitions.not_led(topic, partition))?;
+    let now = transactions.context.clock.moment();
     how(&found, &role, marker, now)
 }
 
@@ -173,7 +173,7 @@ async fn wait(transactions: &Transactions, writes: &[AppendedMarker], until: Ins
     tokio::select! {
         () = acknowledged => timed_out(),
         () = tokio::time::sleep_until(until) => timed_out(),
-        () = transactions.engine.answers_due() => errors::shutting_down(),
+        () = transactions.local.partitions.shutdown_grace_ended() => errors::shutting_down(),
     }
 }
 

@@ -5,18 +5,17 @@
 use super::{call, partition, shards};
 use crate::Transactions;
 use futures_util::future::join_all;
-use std::sync::Arc;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::transaction::check_producer;
-use thalweg_coordination::unexpected_reply;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::features::TRANSACTIONS_LEVEL;
-use thalweg_core::transaction::{EndMarker, Outcome, ProducerIdentity, UNKNOWN_MARKER};
-use thalweg_core::{Offset, TopicPartition};
+use thalweg_coordinator_client::unexpected_reply;
 use thalweg_partition::tier::uploaded_outcome;
 use thalweg_partition::transaction::{append_missing_marker, end_open};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
+use thalweg_transaction_rules::ProducerIdentity;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::transaction::{EndMarker, Outcome, UNKNOWN_MARKER};
+use thalweg_types::{Offset, TopicPartition};
 
 /// The most transactions in one call to a coordinator.
 pub const MAX_ASKED: usize = 1_000;
@@ -55,20 +54,15 @@ pub fn query(who: ProducerIdentity, at: &TopicPartition, began_after: i32) -> in
 /// The open transactions. Also returns an error if some groups could not be asked.
 pub async fn list(transactions: &Transactions, caller: &Caller) -> (Vec<Open>, Option<ApiError>) {
     let mut open = Vec::new();
-    if transactions.engine.metadata.image().feature_level() < TRANSACTIONS_LEVEL {
-        return (open, None);
-    }
-    let engine = &transactions.engine;
-    let shards = engine.known_topic(OFFSETS_TOPIC).map_or(0, |topic| topic.partitions);
-    let shards = (0..shards).filter_map(|shard| engine.led_here(OFFSETS_TOPIC, shard).ok());
+    let partitions = &transactions.local.partitions;
+    let shards = transactions.context.known_topic(OFFSETS_TOPIC).map_or(0, |topic| topic.partitions);
+    let shards = (0..shards).filter_map(|shard| partitions.led(OFFSETS_TOPIC, shard).ok());
     let groups = Vec::from_iter(shards.map(|led| led.topic_partition().clone()));
-    for log in engine.replicas.logs().transactional_logs() {
+    for led in partitions.led_with_transactions() {
+        let log = led.log();
         let at = log.topic_partition();
-        let is_led = engine
-            .led_here(at.topic.as_str(), at.partition.get())
-            // The transactions of a mirror belong to the coordinators of its source.
-            .is_ok_and(|led| Arc::ptr_eq(led.log(), &log) && !led.role().settings.is_mirror);
-        if is_led
+        // The transactions of a mirror belong to the coordinators of its source.
+        if !led.role().settings.is_mirror
             && at.topic.as_str() != OFFSETS_TOPIC
             && (log.last_stable_offset() < log.high_watermark()
                 || log.high_watermark() == log.log_start_offset())
@@ -125,7 +119,7 @@ pub async fn ask(
 /// The outcome of a transaction, if the object store knows it.
 pub async fn ask_store(transactions: &Transactions, open: &Open) -> Result<Option<Outcome>, ApiError> {
     let Some(first_offset) = open.first_offset else { return Ok(None) };
-    let partition = transactions.engine.led_here(open.at.topic.as_str(), open.at.partition.get())?;
+    let partition = transactions.local.partitions.led(open.at.topic.as_str(), open.at.partition.get())?;
     uploaded_outcome(&partition, open.who.id, first_offset).await
 }
 
@@ -164,7 +158,7 @@ pub async fn end(
     };
     let topic = at.topic.as_str();
     let index = at.partition.get();
-    let ended = partition::end(&transactions.engine, topic, index, caller.until(), |partition, role, now| {
+    let ended = partition::end(&transactions.local, topic, index, caller.until(), |partition, role, now| {
         if keeps_epoch {
             append_missing_marker(partition, role, &kept, first_offset, now)
         } else {

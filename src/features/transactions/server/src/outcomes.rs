@@ -20,13 +20,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::hooks::{JoinMode, TransactionHook};
+use thalweg_cluster_logs::problems::ProblemKind;
 use thalweg_cluster_logs::transaction::{Transaction, check_transactional_id};
-use thalweg_core::TopicPartition;
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::transaction::ProducerIdentity;
-use thalweg_partition::problems::ProblemKind;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
+use thalweg_transaction_rules::ProducerIdentity;
+use thalweg_types::TopicPartition;
+use thalweg_types::planted::{Bug, planted};
 use tokio::time::Instant;
 
 /// How long one step waits for coordinators or replicas. The next round tries again.
@@ -49,7 +49,7 @@ pub async fn watch(transactions: Arc<Transactions>, interval: Duration) {
     };
     tokio::select! {
         () = work => {}
-        () = transactions.engine.shutdown.triggered() => {}
+        () = transactions.context.shutdown.triggered() => {}
     }
 }
 
@@ -96,7 +96,7 @@ async fn settle(transactions: &Transactions, open: &[&Open], is_complete: bool) 
     }
     if is_complete {
         transactions
-            .engine
+            .context
             .problems
             .clear_except(ProblemKind::UnknownOutcome, |subject| stays.contains(subject));
     }
@@ -151,5 +151,5 @@ fn report(transactions: &Transactions, who: ProducerIdentity, partitions: &[&Top
          (docs/runbooks/hanging-transactions.md)",
         who.id, who.epoch
     );
-    transactions.engine.problems.set(ProblemKind::UnknownOutcome, &subject(who), message, remedy);
+    transactions.context.problems.set(ProblemKind::UnknownOutcome, &subject(who), message, remedy);
 }

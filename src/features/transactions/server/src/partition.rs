@@ -2,16 +2,15 @@
 //! remembers, and the abort of a transaction that hangs in one partition.
 
 use std::sync::Arc;
+use thalweg_cluster_logs::LocalBroker;
 use thalweg_cluster_logs::api::check_routing;
-use thalweg_cluster_logs::local::acks::acknowledged;
 use thalweg_cluster_logs::transaction::check_producer;
-use thalweg_core::transaction::Outcome;
-use thalweg_core::{Moment, Offset, ProducerId};
-use thalweg_partition::Engine;
 use thalweg_partition::append::Write;
 use thalweg_partition::replicas::{Partition, Role};
 use thalweg_partition::transaction::{ProducerSummary, end_open, producers, producers_from};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{Moment, Offset, ProducerId};
 use tokio::time::Instant;
 
 /// The most partitions in one request for producers.
@@ -23,7 +22,7 @@ const MAX_PRODUCERS_IN_ALL: usize = 100_000;
 
 /// Serves DescribeProducers for partitions that this broker leads.
 pub fn describe_producers(
-    engine: &Engine,
+    local: &LocalBroker,
     request: v1::DescribeProducersRequest,
 ) -> Result<v1::DescribeProducersResponse, ApiError> {
     if !(1..=MAX_PARTITIONS).contains(&request.partitions.len()) {
@@ -33,7 +32,7 @@ pub fn describe_producers(
     let is_single = request.partitions.len() == 1;
     let mut left = MAX_PRODUCERS_IN_ALL;
     let describe = |wanted: v1::ProducersPartition| {
-        let described = engine.led_here(&wanted.topic, wanted.partition).and_then(|partition| {
+        let described = local.partitions.led(&wanted.topic, wanted.partition).and_then(|partition| {
             if left == 0 && wanted.from_producer_id.is_none() {
                 let message =
                     format!("the answer has {MAX_PRODUCERS_IN_ALL} producers already; name fewer partitions");
@@ -76,13 +75,13 @@ pub fn producer_state(producer: ProducerSummary) -> v1::ProducerState {
 /// Aborts a transaction in a partition that this broker leads, without its coordinator. Returns when all
 /// replicas in the ISR know it.
 pub async fn abort(
-    engine: &Engine,
+    local: &LocalBroker,
     wanted: &v1::PartitionTransaction,
     until: Instant,
 ) -> Result<(), ApiError> {
     let (producer_id, _) = check_producer(wanted.producer_id, 0)?;
     let first_offset = Offset(wanted.first_offset);
-    end(engine, &wanted.topic, wanted.partition, until, |partition, role, now| {
+    end(local, &wanted.topic, wanted.partition, until, |partition, role, now| {
         end_open(partition, role, producer_id, first_offset, Outcome::Abort, now)
     })
     .await
@@ -91,15 +90,15 @@ pub async fn abort(
 /// Ends a transaction in a partition that this broker leads, with the marker that `append` writes. Returns
 /// when all replicas in the ISR know it.
 pub async fn end(
-    engine: &Engine,
+    local: &LocalBroker,
     topic: &str,
     number: i32,
     until: Instant,
     append: impl FnOnce(&Arc<Partition>, &Role, Moment) -> Result<Write, ApiError>,
 ) -> Result<(), ApiError> {
-    let partition = engine.led_here(topic, number)?;
-    let role = partition.leading().ok_or_else(|| engine.not_led_here(topic, number))?.clone();
-    let now = engine.clock.moment();
+    let partition = local.partitions.led(topic, number)?;
+    let role = partition.leading().ok_or_else(|| local.partitions.not_led(topic, number))?.clone();
+    let now = local.context.clock.moment();
     let write = append(&partition, &role, now)?;
-    acknowledged(engine, &write, until).await
+    local.partitions.acknowledged(&write, until).await
 }

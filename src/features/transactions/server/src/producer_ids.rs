@@ -3,8 +3,8 @@
 use crate::Transactions;
 use std::time::Duration;
 use thalweg_cluster_logs::caller::Access;
-use thalweg_core::{ProducerEpoch, ProducerId};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::{ProducerEpoch, ProducerId};
 
 /// Serves InitProducer without a transactional id. Returns a new id with epoch 0, or the caller's id with its
 /// next epoch. A caller gets a new id if the one that it names has no epochs left, or belongs to somebody

@@ -7,8 +7,8 @@
 use parking_lot::RwLock;
 use std::collections::HashMap;
 use thalweg_cluster_logs::transaction::Transaction;
-use thalweg_core::ProducerId;
-use thalweg_core::transaction::TransactionalId;
+use thalweg_types::ProducerId;
+use thalweg_types::transaction::TransactionalId;
 
 /// The most pairs that are remembered. The coordinators are asked again about those that are forgotten.
 const MAX_PAIRS: usize = 100_000;

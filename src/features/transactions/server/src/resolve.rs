@@ -5,13 +5,14 @@ use crate::Transactions;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use thalweg_cluster_logs::caller::Caller;
+use thalweg_cluster_logs::problems::ProblemKind;
 use thalweg_cluster_logs::transaction::check_producer;
-use thalweg_core::transaction::{Outcome, ProducerIdentity, UNKNOWN_MARKER};
-use thalweg_core::{BrokerId, ErrorCode, PartitionId, TopicPartition};
-use thalweg_partition::problems::ProblemKind;
 use thalweg_proto::internal::v1::{FoundOutcome, OpenTransaction};
 use thalweg_proto::v1::transaction_service_client::TransactionServiceClient;
 use thalweg_proto::{ApiError, v1};
+use thalweg_transaction_rules::ProducerIdentity;
+use thalweg_types::transaction::{Outcome, UNKNOWN_MARKER};
+use thalweg_types::{BrokerId, ErrorCode, PartitionId, TopicPartition};
 
 /// Ends the transaction on all brokers that are alive. After an error it may have ended on some, and the call
 /// can be repeated.
@@ -26,8 +27,8 @@ pub async fn everywhere(
         check_unknown(transactions, caller, vec![open::query(who, &nowhere, UNKNOWN_MARKER)], outcome)
             .await?;
     }
-    let is_other = |id: &BrokerId| *id != transactions.config.node_id;
-    let image = transactions.engine.metadata.snapshot();
+    let is_other = |id: &BrokerId| *id != transactions.context.config.node_id;
+    let image = transactions.context.metadata.snapshot();
     let others = image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id).filter(is_other);
     let ask = |id| async move {
         let call = |channel, request| async move {
@@ -71,7 +72,7 @@ pub async fn here(
     let ends: Vec<_> =
         found.iter().map(|open| open::end(transactions, caller, open, outcome, None)).collect();
     join_all(ends).await.into_iter().collect::<Result<(), _>>()?;
-    transactions.engine.problems.clear(ProblemKind::UnknownOutcome, &outcomes::subject(who));
+    transactions.context.problems.clear(ProblemKind::UnknownOutcome, &outcomes::subject(who));
     Ok(response(found.iter().map(|open| (open.at.topic.to_string(), open.at.partition.get())).collect()))
 }
 

@@ -12,7 +12,8 @@ use crate::query::Query;
 use crate::schemas::Decoding;
 use crate::upstream::{SentRecords, Upstream};
 use bytes::Bytes;
-use futures_util::{FutureExt, StreamExt, stream};
+use futures_util::stream::BoxStream;
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use http_body::Frame;
@@ -22,13 +23,17 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_filter::{Filter, Verdict};
-use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
+use thalweg_proto::codec::{self, Codec};
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::server::ObservedCall;
+use thalweg_runtime::stream_call;
 use tokio::time::{Instant, sleep, timeout_at};
+use tonic::Status;
 use tonic::body::Body;
-use tonic::{Status, Streaming};
+use tonic::codec::Codec as _;
 
+/// The gRPC method that reads the records.
+const TAIL_PATH: &str = "/thalweg.v1.ConsumerService/Tail";
 /// How long the connection gets to send the last line of a failed read. An abort drops what is not sent yet.
 const FLUSH_PAUSE: Duration = Duration::from_millis(100);
 
@@ -70,16 +75,28 @@ pub(crate) async fn read(
     Ok(response)
 }
 
+/// Calls Tail, without a buffer that stays while the stream waits.
+async fn tail(
+    upstream: Upstream,
+    request: v1::TailRequest,
+) -> Result<BoxStream<'static, Result<v1::TailResponse, Status>>, Status> {
+    let encoder = Codec::<v1::TailRequest, v1::TailResponse>::default().encoder();
+    let encoded =
+        stream_call::call(upstream, TAIL_PATH, encoder, stream::iter([request]), usize::MAX).await?;
+    Ok(encoded.map(|message| message.and_then(codec::decode)).fuse().boxed())
+}
+
 /// A stream of records to a caller.
 struct Reading {
     /// `None` after the end.
-    messages: Option<Streaming<v1::TailResponse>>,
+    messages: Option<BoxStream<'static, Result<v1::TailResponse, Status>>>,
     /// Whether the response must be aborted after its last text.
     must_abort: bool,
     output: Output,
     filter: Arc<Filter>,
-    /// Set if the records are decoded.
-    decoder: Option<(Decoding, Upstream)>,
+    /// Set if the caller gets the records decoded.
+    decoding: Option<Decoding>,
+    upstream: Upstream,
     records_left: u64,
     heartbeat: Option<Duration>,
     observer: Option<Arc<dyn ObservedCall>>,
@@ -91,15 +108,13 @@ impl Reading {
     /// Starts to read. Returns the first text. An error that is known before any record belongs in the status.
     async fn begin(upstream: Upstream, options: Options) -> Result<(String, Reading), HttpError> {
         let Options { request, format, filter, decoding, max_records, heartbeat, .. } = options;
-        let decoder = decoding.map(|decoding| (decoding, upstream.clone()));
         let (topic, until_end) = (request.topic.clone(), request.until_end);
         let has_position = request.report_position;
         let observer = upstream.observer();
         let sent_records = upstream.sent_records();
-        let mut client = ConsumerServiceClient::new(upstream).max_decoding_message_size(usize::MAX);
-        let mut messages = client.tail(request).await?.into_inner();
+        let mut messages = tail(upstream.clone(), request).await?;
         let start =
-            if has_position { messages.message().await?.and_then(|first| first.position) } else { None };
+            if has_position { messages.try_next().await?.and_then(|first| first.position) } else { None };
         let (output, mut text) = Output::begin(topic.clone(), format, start)?;
         // A caller that follows gets the status at once.
         let first = if until_end && !has_position {
@@ -113,7 +128,8 @@ impl Reading {
             must_abort: false,
             output,
             filter,
-            decoder,
+            decoding,
+            upstream,
             records_left: max_records,
             heartbeat,
             observer,
@@ -182,12 +198,22 @@ impl Reading {
         }
     }
 
+    /// How these records are decoded: as the caller wants, or only for the filter.
+    fn decoding_for(&self, records: &[v1::Record]) -> Option<Decoding> {
+        let needs_decoding = |record: &v1::Record| {
+            let data = (record.key.as_deref(), record.value.as_deref());
+            self.filter.needs_decoded_field(data, || record.stored_headers())
+        };
+        self.decoding.or_else(|| records.iter().any(needs_decoding).then_some(Decoding { iso_times: false }))
+    }
+
     /// The records of a message that the caller gets.
     async fn matching(&mut self, mut message: v1::TailResponse) -> Result<Matches, HttpError> {
         let after_gap = message.skipped.as_ref().map_or(0, |gap| gap.next_offset);
-        let mut next_offset = message.records.last().map_or(after_gap, |last| last.offset + 1);
-        let decoded = match self.decoder.clone() {
-            Some((decoding, upstream)) => decoding.apply(upstream, &message.records).await?,
+        let after_records = message.records.last().map_or(after_gap, |last| last.offset + 1);
+        let mut next_offset = message.next_offset.unwrap_or(after_records);
+        let decoded = match self.decoding_for(&message.records) {
+            Some(decoding) => decoding.apply(self.upstream.clone(), &message.records).await?,
             None => Vec::new(),
         };
         let decoded = decoded.into_iter().map(Some).chain(std::iter::repeat(None));
@@ -200,6 +226,11 @@ impl Reading {
                 (records, undecoded)
             })
             .await?;
+        }
+        if self.decoding.is_none() {
+            for (_, decoded) in &mut records {
+                *decoded = None;
+            }
         }
         if records.len() as u64 >= self.records_left {
             records.truncate(self.records_left as usize);

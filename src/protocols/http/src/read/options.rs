@@ -9,9 +9,9 @@ use http::HeaderMap;
 use http::header::ACCEPT;
 use std::ops::RangeInclusive;
 use std::time::Duration;
-use thalweg_core::units::parse_duration;
 use thalweg_filter::Filter;
 use thalweg_proto::v1::{self, IsolationLevel, TailStart};
+use thalweg_types::units::parse_duration;
 
 /// The time between two heartbeats. Proxies close a connection that is quiet for a minute.
 const DEFAULT_HEARTBEAT: Duration = Duration::from_secs(15);
@@ -57,7 +57,8 @@ impl Options {
         })?;
         let numbers = |text: &str| text.split(',').map(|number| number.parse().ok()).collect();
         let positive = |text: &str| text.parse().ok().filter(|count| *count > 0);
-        let filter = query.text("filter")?.parse().map_err(|error| {
+        let filter_text = query.text("filter")?;
+        let filter = filter_text.parse::<Filter>().map_err(|error| {
             HttpError::invalid(format!("the filter is not valid: {error}"), "/openapi.json describes it")
         })?;
         let interval =
@@ -68,7 +69,7 @@ impl Options {
             })?;
         let heartbeat =
             interval.or((follows || has_events).then_some(DEFAULT_HEARTBEAT)).filter(|time| !time.is_zero());
-        let options = Options {
+        let mut options = Options {
             request: v1::TailRequest {
                 topic: topic.to_owned(),
                 partitions: query
@@ -86,6 +87,13 @@ impl Options {
             heartbeat,
             has_ended: last_id.is_some_and(|id| id == END_ID),
         };
+        // Readers of single keys share a read in the broker. Others would only have their filter run twice.
+        // Tail takes only strict filters.
+        if follows && options.filter.only_key().is_some() && Filter::strict(&filter_text).is_ok() {
+            options.request.filter = filter_text;
+            options.request.decode = options.decoding.is_some();
+            options.request.iso_times = options.decoding.is_some_and(|decoding| decoding.iso_times);
+        }
         query.finish().map(|()| options)
     }
 }

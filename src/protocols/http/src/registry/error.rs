@@ -4,8 +4,8 @@ use crate::error::HttpError;
 use http::header::WWW_AUTHENTICATE;
 use http::{HeaderValue, Response, StatusCode};
 use serde_json::json;
-use thalweg_core::ErrorCode as E;
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode as E;
 use tonic::Status;
 use tonic::body::Body;
 

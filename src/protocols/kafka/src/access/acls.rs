@@ -14,9 +14,9 @@ use kafka_wire::{
 };
 use kafka_wire_core::StrBytes;
 use std::collections::BTreeMap;
-use thalweg_core::access::{AccessRule, Operation, PatternType, Principal, Resource, ResourceType};
 use thalweg_proto::access::{principal, rule_to_proto};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::{AccessRule, Operation, PatternType, Principal, Resource, ResourceType};
 
 /// In a filter: every value of a field.
 const ANY: i8 = 1;

@@ -11,8 +11,8 @@ pub(crate) use quotas::{alter_quotas, describe_quotas};
 pub(crate) use users::{alter_users, describe_users};
 
 use crate::session::Call;
-use thalweg_core::access::{Operation, Resource};
 use thalweg_proto::ApiError;
+use thalweg_types::access::{Operation, Resource};
 
 /// Checks that the caller may manage access, before a request is compared with what exists.
 fn check_manager(call: &Call) -> Result<(), ApiError> {

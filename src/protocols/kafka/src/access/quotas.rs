@@ -10,8 +10,8 @@ use kafka_wire::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasRequest,
     DescribeClientQuotasResponse, alter_client_quotas_response as altered,
 };
-use thalweg_core::access::{MIN_BYTE_RATE, Principal};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::{MIN_BYTE_RATE, Principal};
 
 const USER: &str = "user";
 const BYTES_IN: &str = "producer_byte_rate";

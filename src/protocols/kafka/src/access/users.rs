@@ -13,9 +13,9 @@ use kafka_wire::{
 };
 use kafka_wire_core::StrBytes;
 use std::collections::BTreeMap;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Principal, SaltedPassword, ScramMechanism};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Principal, SaltedPassword, ScramMechanism};
 
 /// Kafka's numbers of the mechanisms.
 const MECHANISMS: [(i8, ScramMechanism); 2] = [(1, ScramMechanism::Sha256), (2, ScramMechanism::Sha512)];

@@ -7,8 +7,8 @@ pub(crate) use fields::ErrorFields;
 use crate::codes;
 use crate::frame::ProtocolError;
 use kafka_wire_core::StrBytes;
-use thalweg_core::ErrorCode as E;
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode as E;
 
 /// Codes that are steps of the protocol, or only follow from the error of another item.
 const NO_FAILURES: [i16; 4] =

@@ -42,7 +42,7 @@ async fn take(
         Err(error) if codes::of_group(&error) == codes::COORDINATOR_LOAD_IN_PROGRESS => {
             return (codes::COORDINATOR_NOT_AVAILABLE, ClassicReply::default());
         }
-        Err(error) if error.code == thalweg_core::ErrorCode::WrongGroupKind => {
+        Err(error) if error.code == thalweg_types::ErrorCode::WrongGroupKind => {
             let code = if is_join { codes::INCONSISTENT_GROUP_PROTOCOL } else { codes::UNKNOWN_MEMBER_ID };
             return (code, ClassicReply::default());
         }

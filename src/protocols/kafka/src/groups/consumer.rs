@@ -9,13 +9,12 @@ use kafka_wire::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use kafka_wire_core::{StrBytes, Uuid};
 use parking_lot::Mutex;
 use std::time::Duration;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::group::MemberEpoch;
-use thalweg_core::group::state::NO_TOPIC;
-use thalweg_core::group::timeouts::REBALANCE_TIMEOUTS;
-use thalweg_core::pattern::repeats_a_repetition;
-use thalweg_core::{ErrorCode as E, TopicName};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::group::timeouts::REBALANCE_TIMEOUTS;
+use thalweg_types::group::{MemberEpoch, NO_TOPIC};
+use thalweg_types::pattern::repeats_a_repetition;
+use thalweg_types::{ErrorCode as E, TopicName};
 
 /// The member that has last sent a heartbeat on a connection. A client sends only the fields that have changed,
 /// and all of them on a new connection. The coordinator takes a subscription only as a whole.

@@ -7,7 +7,6 @@ use crate::codes;
 use crate::session::Call;
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
-use kafka_wire::consumer_group_describe_response as consumers;
 use kafka_wire::consumer_protocol_assignment::TopicPartition;
 use kafka_wire::delete_groups_response::DeletableGroupResult;
 use kafka_wire::describe_groups_response::{DescribedGroup, DescribedGroupMember};
@@ -15,16 +14,16 @@ use kafka_wire::list_groups_response::ListedGroup;
 use kafka_wire::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerProtocolAssignment,
     ConsumerProtocolSubscription, DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest,
-    DescribeGroupsResponse, ListGroupsRequest, ListGroupsResponse, encode_consumer_protocol_assignment,
+    DescribeGroupsResponse, ListGroupsRequest, ListGroupsResponse,
+    consumer_group_describe_response as consumers, encode_consumer_protocol_assignment,
     encode_consumer_protocol_subscription,
 };
 use kafka_wire_core::{ApiVersion, EncodeError, StrBytes};
 use std::collections::HashSet;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::Resource;
-use thalweg_core::group::classic::CONSUMER_PROTOCOL_TYPE;
-use thalweg_core::group::state::NO_TOPIC;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::Resource;
+use thalweg_types::group::{CONSUMER_PROTOCOL_TYPE, NO_TOPIC};
 
 /// How many groups of one request are handled at the same time.
 const CONCURRENT_GROUPS: usize = 16;

@@ -21,9 +21,9 @@ use kafka_wire::{
 };
 use kafka_wire_core::Uuid;
 use std::collections::{BTreeMap, HashSet};
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Resource};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Operation, Resource};
 
 /// From this version of OffsetCommit and OffsetFetch on, requests and responses name topics by their ids.
 const BY_ID: i16 = 10;
@@ -234,7 +234,7 @@ async fn of_group(
             found
                 .entry(&offset.topic)
                 .or_default()
-                .insert(offset.partition, Some(offset).filter(|_| !is_unstable));
+                .insert(offset.partition, (!is_unstable).then_some(offset));
         }
     }
     let partition = |topic: &str, (partition_index, offset): (i32, Option<&v1::CommittedOffset>)| {

@@ -28,7 +28,7 @@ pub(super) fn plain(message: &str) -> Parsed<(&str, &str)> {
 pub(super) fn bearer(message: &str) -> Parsed<(String, &str)> {
     let (acts_as, pairs) = split_header(message)?;
     let value = pairs.split('\x01').find_map(|pair| pair.strip_prefix("auth="));
-    let token = value.and_then(|value| thalweg_core::access::bearer_token(value.as_bytes()));
+    let token = value.and_then(|value| thalweg_types::access::bearer_token(value.as_bytes()));
     Ok((acts_as, token.ok_or("the message of OAUTHBEARER has no \"auth=Bearer TOKEN\"")?))
 }
 

@@ -20,9 +20,9 @@ use kafka_wire::{
 use messages::ScramExchange;
 use std::fmt;
 use std::time::Duration;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::ScramMechanism;
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
+use thalweg_types::access::ScramMechanism;
 
 const PLAIN: &str = "PLAIN";
 const OAUTHBEARER: &str = "OAUTHBEARER";

@@ -14,19 +14,21 @@ use kafka_wire::{
 };
 use kafka_wire_core::Uuid;
 use std::collections::{BTreeMap, BTreeSet};
-use thalweg_core::ErrorCode as E;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::config::Overrides;
-use thalweg_core::queue::settings::{KEYS, Key};
 use thalweg_proto::v1::reset_offsets_request::To;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode as E;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::config::Overrides;
+use thalweg_types::queue::settings::{FAIR_BY, FILTER, KEYS, Key, PRIORITY};
 
 /// The most groups of one request for offsets.
 const MAX_GROUPS: usize = 1_000;
+/// The settings that change only if a request names them. They choose the jobs, and Kafka's tools do not know them.
+const KEPT_SETTINGS: [&str; 3] = [FILTER, PRIORITY, FAIR_BY];
 
 async fn description(call: &Call, group: &str) -> Result<v1::DescribeQueueResponse, ApiError> {
     call.operations
-        .describe_queue(v1::DescribeQueueRequest { group_id: group.to_owned(), settings_only: false })
+        .describe_queue(v1::DescribeQueueRequest { group_id: group.to_owned(), ..Default::default() })
         .await
 }
 
@@ -265,7 +267,8 @@ pub(crate) async fn settings(
     call: &Call,
     group: &str,
 ) -> Result<Vec<(&'static Key, String, bool)>, ApiError> {
-    let request = v1::DescribeQueueRequest { group_id: group.to_owned(), settings_only: true };
+    let request =
+        v1::DescribeQueueRequest { group_id: group.to_owned(), settings_only: true, ..Default::default() };
     match call.operations.describe_queue(request).await {
         Ok(queue) => Ok(queue
             .settings
@@ -275,19 +278,21 @@ pub(crate) async fn settings(
         Err(error) if error.code == E::UnknownGroup => {
             Ok(KEYS.iter().map(|key| (key, key.value(&Overrides::new(), true).to_owned(), false)).collect())
         }
-        Err(error) if matches!(error.code, E::WrongGroupKind | E::IncompatibleFeatureLevel) => Ok(Vec::new()),
+        Err(error) if error.code == E::WrongGroupKind => Ok(Vec::new()),
         Err(error) => Err(error),
     }
 }
 
-/// Sets and resets settings of a group. With `resets_others`, all that are not set go back to their defaults.
+/// Sets and resets settings of a group. With `resets_others`, all that are not set go back to their defaults,
+/// except for [`KEPT_SETTINGS`].
 pub(crate) async fn alter_settings(
     call: &Call,
     mut request: v1::ConfigureQueueRequest,
     resets_others: bool,
 ) -> Result<(), ApiError> {
     if resets_others {
-        request.unset = KEYS.iter().map(|key| key.name.to_owned()).collect();
+        let others = KEYS.iter().filter(|key| !KEPT_SETTINGS.contains(&key.name));
+        request.unset = others.map(|key| key.name.to_owned()).collect();
     }
     call.operations.configure_queue(request).await.map(drop)
 }

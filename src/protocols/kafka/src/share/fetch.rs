@@ -13,13 +13,13 @@ use kafka_wire::{
 };
 use kafka_wire_core::{StrBytes, Uuid};
 use std::collections::BTreeMap;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::queue::{Holder, MAX_RECORDS};
-use thalweg_core::{ErrorCode as E, Retriable, TopicId};
 use thalweg_proto::internal::v1::leave_queue::Locks;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::internal::v1::{LeaveQueue, LockRecords, SettleRecords};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::queue::{Holder, MAX_RECORDS};
+use thalweg_types::{ErrorCode as E, Retriable, TopicId};
 
 // The types of acknowledgements.
 const GAP: i8 = 0;

@@ -5,12 +5,12 @@ use crate::groups::{client_id, uuid};
 use crate::session::Call;
 use kafka_wire::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_wire::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::group::MemberEpoch;
-use thalweg_core::{ErrorCode as E, TopicName};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::internal::v1::{LeaveQueue, QueueHeartbeat};
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::group::MemberEpoch;
+use thalweg_types::{ErrorCode as E, TopicName};
 
 const LEAVE: i32 = -1;
 
@@ -98,7 +98,6 @@ fn code(error: &ApiError) -> i16 {
         (E::FencedMemberEpoch, _) => codes::FENCED_MEMBER_EPOCH,
         (E::PermissionDenied, _) => codes::TOPIC_AUTHORIZATION_FAILED,
         (E::Throttled, "member_id" | "group_id" | "topics") => codes::GROUP_MAX_SIZE_REACHED,
-        (E::IncompatibleFeatureLevel, _) => codes::UNSUPPORTED_VERSION,
         (E::InvalidRequest, _) => codes::INVALID_REQUEST,
         _ => codes::of_group(error),
     }

@@ -9,8 +9,8 @@ use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
-use thalweg_core::access::{OWNED_BY_OTHER, Operation, Principal, Reader, Resource};
-use thalweg_core::queue::Holder;
+use thalweg_types::access::{OWNED_BY_OTHER, Operation, Principal, Reader, Resource};
+use thalweg_types::queue::Holder;
 
 /// The most sessions of one connection.
 const MAX_SESSIONS: usize = 16;

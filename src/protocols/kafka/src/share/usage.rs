@@ -1,7 +1,7 @@
 //! [`Usage`]: limits the share sessions of a port, and the part of them that one principal can have.
 
 use std::collections::BTreeMap;
-use thalweg_core::access::Principal;
+use thalweg_types::access::Principal;
 
 /// The limits of a port.
 const MAX_OF_PORT: Amount = Amount { sessions: 10_000, partitions: 1_000_000 };

@@ -6,7 +6,7 @@ use kafka_wire::offset_fetch_request::OffsetFetchRequestGroup as WantedGroup;
 use kafka_wire::{DescribeShareGroupOffsetsRequest, ListGroupsRequest, OffsetFetchRequest};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_core::{LeaderEpoch, Offset, PartitionId};
+use thalweg_types::{LeaderEpoch, Offset, PartitionId};
 
 /// The first version of DescribeShareGroupOffsets that has the lag. Kafka serves it from 4.2 on.
 const LAG_VERSION: i16 = 1;

@@ -1,4 +1,5 @@
-//! The client's side of Kafka's protocol: the requests with which a mirror reads another cluster (ADR 63).
+//! The client's side of Kafka's protocol: the requests with which a mirror reads another cluster
+//! (design/mirror.md).
 //!
 //! Each request has a version that Kafka serves from 3.1 on, or from the first release with that API. A response is
 //! outside input: its size and its lists are limited, and its values are checked before a caller gets them.
@@ -23,7 +24,7 @@ use kafka_wire::{KafkaMessage, RequestResponsePair};
 use kafka_wire_core::{ApiVersion, DecodeError, DecodeLimits, Decoder, KafkaDecode};
 
 /// The name by which a source knows its mirrors, for example in quotas.
-const CLIENT_ID: &str = "thalweg-mirror";
+pub(crate) const CLIENT_ID: &str = "thalweg-mirror";
 /// The most entries in a list of a response.
 const MAX_ENTRIES: usize = 1_000_000;
 /// The longest text of a source that is shown, in characters.

@@ -10,7 +10,7 @@ use kafka_wire::{FetchRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest};
 use kafka_wire_core::Uuid;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use thalweg_core::{LeaderEpoch, Offset, PartitionId, TopicId};
+use thalweg_types::{LeaderEpoch, Offset, PartitionId, TopicId};
 
 /// The largest response to Fetch, in bytes. It has room for the largest batch that a topic can have.
 const MAX_FETCHED_BYTES: usize = 80 * MIB;

@@ -11,7 +11,7 @@ use kafka_wire::metadata_response::{
 use kafka_wire::{ApiVersionsResponse, DescribeShareGroupOffsetsResponse, MetadataRequest, MetadataResponse};
 use kafka_wire_core::KafkaEncode;
 use std::time::Duration;
-use thalweg_core::{LeaderEpoch, Offset, PartitionId, TopicId};
+use thalweg_types::{LeaderEpoch, Offset, PartitionId, TopicId};
 
 fn response(change: impl FnOnce(&mut MetadataResponse)) -> Bytes {
     let partition =

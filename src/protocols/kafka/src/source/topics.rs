@@ -11,9 +11,8 @@ use kafka_wire::{
     DescribeAclsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, MetadataRequest,
 };
 use std::collections::BTreeMap;
-use thalweg_core::access::AccessRule;
-use thalweg_core::metadata::Endpoint;
-use thalweg_core::{LeaderEpoch, TopicId};
+use thalweg_types::access::AccessRule;
+use thalweg_types::{Endpoint, LeaderEpoch, TopicId};
 
 /// The most brokers of a source.
 const MAX_BROKERS: usize = 1_000;

@@ -16,13 +16,10 @@ use kafka_wire::{
 };
 use kafka_wire_core::StrBytes;
 use std::collections::HashSet;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::config::{
-    CATALOGUE, ConfigKey, Kind, OF_KAFKA_3, OTHER_NAMES, Overrides, WITHOUT_EFFECT, level_of_key, normalize,
-};
-use thalweg_core::metadata::features::KAFKA_VALUES_LEVEL;
-use thalweg_core::metadata::mirror::REPLACED_BY;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::config::{CATALOGUE, ConfigKey, Kind, OF_KAFKA_3, OTHER_NAMES, Overrides, WITHOUT_EFFECT};
+use thalweg_types::successor::REPLACED_BY;
 
 // The kinds of resources.
 const TOPIC: i8 = 2;
@@ -62,27 +59,12 @@ fn code_of(kind: i8) -> fn(&ApiError) -> i16 {
 
 /// The settings to store, from the keys and values of a request. Of two values for a key, the last one counts.
 pub(super) fn to_set<'a>(
-    call: &Call,
     given: impl Iterator<Item = (&'a str, Option<&'a str>)>,
 ) -> Result<Overrides, ApiError> {
     let given = given.map(|(key, value)| {
         Ok((key.to_owned(), value.ok_or_else(|| invalid_config(format!("{key} has no value")))?.to_owned()))
     });
-    let mut set = given.collect::<Result<Overrides, ApiError>>()?;
-    if call.operations.feature_level() < KAFKA_VALUES_LEVEL {
-        // These keys cannot be stored yet. Their defaults ask for what Thalweg does anyway.
-        for key in
-            CATALOGUE.iter().chain(WITHOUT_EFFECT).filter(|key| level_of_key(key.name) == KAFKA_VALUES_LEVEL)
-        {
-            if set
-                .get(key.name)
-                .is_some_and(|value| normalize(key.name, value).is_ok_and(|value| value == key.default))
-            {
-                set.remove(key.name);
-            }
-        }
-    }
-    Ok(set)
+    given.collect()
 }
 
 /// The settings that are set on a topic.
@@ -329,7 +311,7 @@ async fn alter_topic(
     call.check_topic(Operation::AlterConfigs, topic)?;
     let present = of_topic(call, topic).await?;
     let (set, mut unset) = changes(&resource.changes, &present)?;
-    let set = to_set(call, set.iter().map(|(key, value)| (&**key, Some(&**value))))?;
+    let set = to_set(set.iter().map(|(key, value)| (&**key, Some(&**value))))?;
     if resets_others {
         // The brokers or a mirror may have set these, so a tool does not know that it must repeat them.
         let is_kept =

@@ -20,10 +20,10 @@ use kafka_wire::{
 use kafka_wire_core::{StrBytes, Uuid};
 use std::collections::{BTreeMap, HashSet};
 use std::hash::Hash;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::config::{Overrides, normalize};
-use thalweg_core::{ErrorCode, TopicName};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::config::{Overrides, normalize};
+use thalweg_types::{ErrorCode, TopicName};
 
 /// Creates topics. Returns the result of each by its name.
 pub(crate) async fn create_all(
@@ -137,7 +137,7 @@ fn new_topic(call: &Call, topic: &CreatableTopic) -> Result<v1::NewTopic, ApiErr
         name: topic.name.to_string(),
         partitions: Some(topic.num_partitions).filter(|count| *count != -1),
         replication_factor: Some(topic.replication_factor.into()).filter(|count| *count != -1),
-        configs: configs::to_set(call, settings)?.into_iter().collect(),
+        configs: configs::to_set(settings)?.into_iter().collect(),
         assignments: assignments
             .into_iter()
             .map(|one| v1::ReplicaAssignment { broker_ids: one.broker_ids })

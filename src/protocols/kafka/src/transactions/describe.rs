@@ -15,10 +15,10 @@ use kafka_wire::{
 };
 use regex::{Regex, RegexBuilder};
 use std::collections::HashSet;
-use thalweg_core::access::Operation;
-use thalweg_core::pattern::from_re2;
-use thalweg_core::{ErrorCode, TopicName};
 use thalweg_proto::v1::{self, TransactionState as State};
+use thalweg_types::access::Operation;
+use thalweg_types::pattern::from_re2;
+use thalweg_types::{ErrorCode, TopicName};
 
 /// Kafka's names of the states. No transaction here is ever in the last two.
 const STATES: [(&str, State); 8] = [

@@ -1,5 +1,5 @@
-//! Transactions in both of Kafka's protocols (ADR 43). The version of each request decides: the older ones add their
-//! partitions themselves, and keep the producer's epoch.
+//! Transactions in both of Kafka's protocols (design/transactions.md). The version of each request decides:
+//! the older ones add their partitions themselves, and keep the producer's epoch.
 
 mod describe;
 
@@ -21,9 +21,9 @@ use kafka_wire::{
     EndTxnRequest, EndTxnResponse, InitProducerIdRequest, InitProducerIdResponse, TxnOffsetCommitRequest,
     TxnOffsetCommitResponse,
 };
-use thalweg_core::ErrorCode as E;
-use thalweg_core::access::{Operation, Resource};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode as E;
+use thalweg_types::access::{Operation, Resource};
 
 /// From this version of EndTxn and TxnOffsetCommit on, the client uses the newer protocol (KIP-890).
 const NEW_PROTOCOL: i16 = 5;
@@ -34,9 +34,6 @@ pub(crate) async fn init_producer(call: &Call, request: InitProducerIdRequest) -
         // An idempotent producer gets a new id, as in Kafka, also if it names its former one.
         None => v1::InitProducerRequest::default(),
         Some(id) if id.is_empty() => return refused(codes::INVALID_REQUEST),
-        Some(_) if !call.operations.has_transactions() => {
-            return refused(codes::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
-        }
         Some(id) => v1::InitProducerRequest {
             transactional_id: id.into_string(),
             transaction_timeout_ms: Some(request.transaction_timeout_ms.try_into().unwrap_or(0)),

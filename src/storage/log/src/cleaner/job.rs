@@ -10,8 +10,8 @@ use crate::segment::{BatchScan, Segment};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use thalweg_core::batch::{BatchError, BatchRef};
-use thalweg_core::{Moment, Offset, TopicPartition, message_id};
+use thalweg_types::batch::{BatchError, BatchRef};
+use thalweg_types::{Moment, Offset, TopicPartition, message_id};
 
 /// Bytes of a log that one step reads, unless a single batch is larger.
 const STEP_BYTES: u64 = 4 << 20;
@@ -82,6 +82,8 @@ pub struct CleanJob {
     first_dirty: Offset,
     /// The end of the mapped part. This is the end of the segments, unless the map is full before.
     end: Offset,
+    /// Tombstones from this offset on stay, because a consumer group has not read them.
+    unread: Offset,
     /// When the job started.
     now: Moment,
     generation: u64,
@@ -106,7 +108,7 @@ impl fmt::Debug for CleanJob {
 impl CleanJob {
     /// A job for a log that the caller has claimed. `map_bytes` limits the memory of the key map.
     pub(crate) fn new(log: Arc<Log>, cleanable: Cleanable, map_bytes: usize, now: Moment) -> CleanJob {
-        let Cleanable { segments, first_dirty, end, generation, .. } = cleanable;
+        let Cleanable { segments, first_dirty, end, unread, generation, .. } = cleanable;
         let offsets = (end.get() - first_dirty.get()).unsigned_abs();
         let first = segments.partition_point(|segment| segment.base() <= first_dirty).saturating_sub(1);
         CleanJob {
@@ -118,6 +120,7 @@ impl CleanJob {
             segments,
             first_dirty,
             end,
+            unread,
             now,
             generation,
             stage: Stage::Mapping { segment: first, position: 0 },
@@ -234,8 +237,15 @@ impl CleanJob {
                 // time, and compare with the steady clock, which is never ahead.
                 let Moment { wall, steady } = self.now;
                 let horizon = wall.max(steady).saturating_add_millis(self.log.0.config().delete_retention_ms);
-                let (log, unreplicated) = (&self.log.0, self.log.0.first_unreplicated());
-                let rules = Rules { log, map: &self.map, end: self.end, now: steady, horizon, unreplicated };
+                let rules = Rules {
+                    log: &self.log.0,
+                    map: &self.map,
+                    end: self.end,
+                    now: steady,
+                    horizon,
+                    unreplicated: self.log.0.first_unreplicated(),
+                    unread: self.unread,
+                };
                 let generation = rewrite.step(
                     &self.log.0,
                     &rules,
@@ -247,6 +257,7 @@ impl CleanJob {
                 self.generation = generation;
                 if rewrite.is_over() {
                     self.log.0.finish_cleaning(self.end, generation)?;
+                    self.log.0.note_held_tombstones(std::mem::take(&mut rewrite.held_tombstones));
                     self.stage = Stage::Over;
                     return Ok(true);
                 }
@@ -284,6 +295,8 @@ impl CleanJob {
             let bytes = scan.batch(&batch).map_err(|err| StorageError::io("read", &segment.path(), err))?;
             let (map, first_dirty) = (&mut self.map, self.first_dirty);
             let view = BatchRef { header: batch.header, bytes };
+            // Most readers do not get a redriven job, so they still need the record before it.
+            let replaces = !batch.header.attributes.is_for_one_queue();
             let full = view.walk_with_permit(&mut self.scratch, MAX_INFLATED_BYTES, |records| {
                 for record in records {
                     let record = record?;
@@ -293,7 +306,7 @@ impl CleanJob {
                     if record.offset < first_dirty {
                         continue;
                     }
-                    if let Some(key) = record.key
+                    if let Some(key) = record.key.filter(|_| replaces)
                         && !map.put(key, record.offset)
                     {
                         return Ok(Some(record.offset));

@@ -1,7 +1,7 @@
 //! Maps each key to its last offset, in bounded memory. Stores the hashes of the keys, not the keys.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
-use thalweg_core::Offset;
+use thalweg_types::Offset;
 
 /// Bytes of one slot: a hash of 16 bytes and an offset.
 const SLOT_BYTES: usize = 24;

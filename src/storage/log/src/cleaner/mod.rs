@@ -22,6 +22,8 @@
 //!   transactions.
 //!
 //! Different from Kafka:
+//! - Unfinished jobs of queues are not compacted, and tombstones stay until consumer groups have read them: see
+//!   [`Log::permit_cleaning`](crate::Log::permit_cleaning).
 //! - Records without a key stay. A topic can have them from a time before it was compacted. Kafka drops them.
 //! - The last batch of each written segment stays, if necessary without records. So a segment always ends
 //!   where the next one begins.

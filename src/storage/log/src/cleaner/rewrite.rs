@@ -9,8 +9,9 @@ use crate::log::{LastBatch, Log};
 use crate::segment::{BatchScan, CleanedSegment, ScanError, Scanned, Segment};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use thalweg_core::batch::{BatchHeader, BatchRef, RecordView, Retained, empty_batch};
-use thalweg_core::{LeaderEpoch, Offset, ProducerId, Timestamp};
+use thalweg_types::batch::{BatchHeader, BatchRef, HEADER_LEN, RecordView, Retained, empty_batch};
+use thalweg_types::retention::ExpiredSegment;
+use thalweg_types::{LeaderEpoch, Offset, ProducerId, Timestamp};
 
 /// Decides which records stay.
 pub(super) struct Rules<'a> {
@@ -25,10 +26,13 @@ pub(super) struct Rules<'a> {
     pub horizon: Timestamp,
     /// Tombstones and markers from this offset on stay, because a follower is on its way to them.
     pub unreplicated: Offset,
+    /// Tombstones from this offset on stay, because a consumer group has not read them.
+    pub unread: Offset,
 }
 
 impl Rules<'_> {
-    fn keeps(&self, batch: &BatchHeader, record: &RecordView<'_>) -> bool {
+    /// Whether a record stays. Adds it to `held` if it is a tombstone that stays only for a consumer group.
+    fn keeps(&self, batch: &BatchHeader, record: &RecordView<'_>, held: &mut ExpiredSegment) -> bool {
         // A record without a key cannot be replaced by a later one.
         let Some(key) = record.key else { return true };
         if record.offset >= self.end {
@@ -37,7 +41,16 @@ impl Rules<'_> {
         if self.map.get(key).is_some_and(|last| record.offset < last) {
             return false;
         }
-        record.value.is_some() || !self.is_horizon_past(batch)
+        if record.value.is_some() || !self.is_horizon_past(batch) {
+            return true;
+        }
+        if record.offset < self.unread {
+            return false;
+        }
+        held.end = batch.next_offset();
+        // The tombstone may be all that is left of its batch.
+        held.bytes += (HEADER_LEN + key.len()) as u64;
+        true
     }
 
     /// Whether the batch's tombstones or its marker stayed for `delete.retention.ms` after their first
@@ -86,6 +99,8 @@ struct Group {
     epoch: Option<LeaderEpoch>,
     /// Whether the new segment differs from the old ones.
     changed: bool,
+    /// The tombstones that stay only for consumer groups.
+    held: ExpiredSegment,
 }
 
 /// The second half of a job: rewrites the segments.
@@ -95,6 +110,8 @@ pub(super) struct Rewrite {
     transactions: Transactions,
     /// The share of its time that the cleaner works.
     share: f64,
+    /// The tombstones that stay only for consumer groups, for each complete segment that has some.
+    pub held_tombstones: Vec<ExpiredSegment>,
 }
 
 impl Rewrite {
@@ -102,7 +119,13 @@ impl Rewrite {
         pending_groups: VecDeque<Vec<Arc<Segment>>>,
         last_batches: HashMap<ProducerId, LastBatch>,
     ) -> Rewrite {
-        Rewrite { pending_groups, group: None, transactions: Transactions::new(last_batches), share: 1.0 }
+        Rewrite {
+            pending_groups,
+            group: None,
+            transactions: Transactions::new(last_batches),
+            share: 1.0,
+            held_tombstones: Vec::new(),
+        }
     }
 
     pub fn set_share(&mut self, share: f64) {
@@ -141,7 +164,8 @@ impl Rewrite {
             let mut new = log.begin_cleaned(next[0].base(), needed, generation)?;
             new.duty_cycle().set_share(self.share);
             let changed = next.len() > 1;
-            self.group = Some(Group { segments: next, at: 0, position: 0, new, epoch: None, changed });
+            let held = ExpiredSegment { end: next[0].base(), bytes: 0 };
+            self.group = Some(Group { segments: next, at: 0, position: 0, new, epoch: None, changed, held });
         }
         let group = self.group.as_mut().expect("a group was begun if there was none");
         let mut left = budget;
@@ -163,9 +187,12 @@ impl Rewrite {
         if group.at < group.segments.len() {
             return Ok(generation);
         }
-        let Some(Group { segments, new, changed, .. }) = self.group.take() else {
+        let Some(Group { segments, new, changed, held, .. }) = self.group.take() else {
             return Ok(generation);
         };
+        if held.bytes > 0 {
+            self.held_tombstones.push(held);
+        }
         if !changed {
             log.discard_cleaned(new);
             return Ok(generation);
@@ -246,7 +273,7 @@ fn keep(
     // If the batch extends beyond the mapped part, the next cleaning sets its horizon.
     let horizon = (header.last_offset() < rules.end).then_some(rules.horizon);
     let retained = view.retain(horizon, MAX_INFLATED_BYTES, scratch, |record| {
-        header.attributes.is_control() || rules.keeps(header, record)
+        header.attributes.is_control() || rules.keeps(header, record, &mut group.held)
     });
     let corrupt = |reason| segment.scan_error(ScanError::Bad { position: batch.position, reason });
     match retained.map_err(corrupt)? {

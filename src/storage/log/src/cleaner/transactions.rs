@@ -9,8 +9,8 @@ use super::rewrite::Rules;
 use crate::error::ReadError;
 use crate::log::{AbortedWalk, LastBatch};
 use std::collections::{HashMap, HashSet};
-use thalweg_core::ProducerId;
-use thalweg_core::batch::BatchHeader;
+use thalweg_types::ProducerId;
+use thalweg_types::batch::BatchHeader;
 
 /// What happens to a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,8 +8,8 @@ use super::{DumpError, Entry, FileKind};
 use crate::storage::Storage;
 use std::collections::HashMap;
 use std::path::Path;
-use thalweg_core::transaction::Outcome;
-use thalweg_core::{Offset, ProducerId};
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{Offset, ProducerId};
 
 /// An aborted transaction in the `.log`.
 struct Abort {

@@ -3,8 +3,8 @@
 use crate::checkpoint::CheckpointError;
 use crate::producer_state::SnapshotError;
 use std::fmt;
-use thalweg_core::batch::BatchError;
-use thalweg_core::{LeaderEpoch, Offset, ProducerId, Timestamp};
+use thalweg_types::batch::BatchError;
+use thalweg_types::{LeaderEpoch, Offset, ProducerId, Timestamp};
 
 /// The severity of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

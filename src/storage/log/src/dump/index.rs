@@ -7,7 +7,7 @@ use super::{DumpError, Entry, FileKind, base_offset_of};
 use crate::storage::{LogFile, OpenMode, Storage};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::{Offset, ProducerId, Timestamp};
+use thalweg_types::{Offset, ProducerId, Timestamp};
 
 /// `.index`: an i32 relative offset and an i32 position.
 const OFFSET_ENTRY_LEN: u64 = 8;

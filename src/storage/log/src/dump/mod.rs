@@ -34,7 +34,7 @@ use crate::storage::Storage;
 use index::IndexEntries;
 use std::io;
 use std::path::{Path, PathBuf};
-use thalweg_core::{ErrorCode, Offset, ProducerId, Timestamp};
+use thalweg_types::{ErrorCode, Offset, ProducerId, Timestamp};
 
 /// The kind of a file, as its name says.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::Offset;
-use thalweg_core::batch::{BatchHeader, BatchRef, HEADER_LEN, LOG_OVERHEAD};
-use thalweg_core::transaction::EndMarker;
+use thalweg_types::Offset;
+use thalweg_types::batch::{BatchHeader, BatchRef, HEADER_LEN, LOG_OVERHEAD};
+use thalweg_types::transaction::EndMarker;
 
 /// The number of bytes that are checked for zeros at a time.
 const CHUNK: usize = 64 << 10;

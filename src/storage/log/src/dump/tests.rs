@@ -1,13 +1,14 @@
 //! Tests of every finding with generated files.
 
 use super::*;
-use crate::storage::{OpenMode, SimStorage};
+use crate::storage::OpenMode;
 use proptest::prelude::*;
 use std::io::IoSlice;
-use thalweg_core::batch::{BatchBuilder, BatchHeader, HEADER_LEN, ProducerStamp, crc_of};
-use thalweg_core::compression::Compression;
-use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{LeaderEpoch, ProducerEpoch, ProducerId, Timestamp};
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::batch::{BatchBuilder, BatchHeader, HEADER_LEN, ProducerStamp, crc_of};
+use thalweg_types::compression::Compression;
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{LeaderEpoch, ProducerEpoch, ProducerId, Timestamp};
 
 const MAX: usize = 1 << 20;
 

@@ -12,8 +12,8 @@ use crate::state_file::{self, StateFileErrorKind};
 use crate::storage::Storage;
 use std::io;
 use std::path::Path;
-use thalweg_core::batch::{BatchError, BatchHeader, BatchIter, TimestampType, check_crc};
-use thalweg_core::{LeaderEpoch, Offset, Timestamp, TopicPartition};
+use thalweg_types::batch::{BatchError, BatchHeader, BatchIter, TimestampType, check_crc};
+use thalweg_types::{LeaderEpoch, Offset, Timestamp, TopicPartition};
 
 /// Reads the whole file and reports its problems. `max_inflated` limits the memory for one compressed batch,
 /// in bytes.

@@ -2,7 +2,7 @@
 //! abort marker. A segment without entries has no such file.
 
 use super::IndexEntry;
-use thalweg_core::{Offset, ProducerId};
+use thalweg_types::{Offset, ProducerId};
 
 /// The file name's extension.
 pub(crate) const EXTENSION: &str = "txnindex";

@@ -12,7 +12,7 @@ use crate::storage::{Mapping, OpenMode, Storage};
 use std::fmt;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
-use thalweg_core::crc32c;
+use thalweg_types::crc32c;
 
 /// Entries in memory are written to the file when they have this size, in bytes.
 const STORE_BYTES: usize = 4096;
@@ -309,7 +309,7 @@ pub(crate) fn path_of(dir: &Path, base: i64, extension: &str) -> PathBuf {
 mod tests {
     use super::offset::OffsetEntry;
     use super::*;
-    use crate::storage::{FaultError, OpKind, SimStorage};
+    use thalweg_sim_disk::{FaultError, OpKind, SimStorage};
 
     fn entry(i: u32) -> OffsetEntry {
         OffsetEntry { relative: i * 10, position: i * 100 }

@@ -12,7 +12,7 @@
 
 use crate::storage::LogFile;
 use std::io;
-use thalweg_core::{Offset, TopicPartition, crc32c};
+use thalweg_types::{Offset, TopicPartition, crc32c};
 
 const MAGIC: [u8; 4] = *b"TWJ1";
 /// Length of a frame's header in bytes.

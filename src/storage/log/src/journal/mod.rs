@@ -30,7 +30,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::TopicPartition;
+use thalweg_types::TopicPartition;
 
 /// The files of the two halves in each data directory.
 const FILES: [&str; 2] = ["commit-0.journal", "commit-1.journal"];

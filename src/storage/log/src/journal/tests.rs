@@ -1,6 +1,6 @@
 use super::*;
-use crate::storage::{FaultError, OpKind, SimStorage};
-use thalweg_core::{Offset, PartitionId, TopicName};
+use thalweg_sim_disk::{FaultError, OpKind, SimStorage};
+use thalweg_types::{Offset, PartitionId, TopicName};
 
 const DIR: &str = "/data";
 

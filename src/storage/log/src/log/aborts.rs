@@ -7,10 +7,12 @@ use super::{Appender, Log, producers};
 use crate::error::{ReadError, StorageError};
 use crate::index::aborted::AbortedTransaction;
 use crate::segment::{Location, Segment};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::{fmt, io};
-use thalweg_core::Offset;
-use thalweg_core::batch::BatchHeader;
+use thalweg_types::batch::BatchHeader;
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{Offset, ProducerId};
 
 /// The aborted transactions with records in a range of offsets.
 #[derive(Debug, Default)]
@@ -49,8 +51,8 @@ impl Aborted {
     }
 }
 
-/// Finds the batches of aborted transactions on a walk through the log. All transactions there must be
-/// decided.
+/// Finds the batches of aborted transactions on a walk through the log. It may miss a transaction whose
+/// marker is appended after the walk has begun.
 #[derive(Debug, Default)]
 pub(crate) struct AbortedWalk {
     /// The end of the range for which the aborted transactions are known.
@@ -79,9 +81,38 @@ impl AbortedWalk {
     }
 }
 
+/// Finds the outcomes of batches on a walk through the log. Markers above the high watermark count too: a
+/// coordinator never changes a commit after it has sent the first marker.
+#[derive(Debug)]
+pub(super) struct OutcomeWalk {
+    /// The first offset of each transaction that had no marker when the walk began.
+    open: BTreeMap<ProducerId, Offset>,
+    aborted: AbortedWalk,
+}
+
+impl OutcomeWalk {
+    /// Begins a walk through the batches that the log has now.
+    pub fn new(log: &Log) -> OutcomeWalk {
+        let open = log.open_transactions().into_iter();
+        let open = open.filter_map(|entry| Some((entry.producer_id, entry.current_txn_first_offset?)));
+        OutcomeWalk { open: open.collect(), aborted: AbortedWalk::default() }
+    }
+
+    /// The outcome of the next batch, or `None` if its transaction is open. A batch outside of transactions counts
+    /// as committed. The batches must be in order.
+    pub fn outcome(&mut self, log: &Log, header: &BatchHeader) -> Result<Option<Outcome>, ReadError> {
+        let is_open = self.open.get(&header.producer_id).is_some_and(|first| *first <= header.base_offset);
+        if is_open && header.attributes.is_transactional() {
+            return Ok(None);
+        }
+        let is_aborted = self.aborted.contains(log, header)?;
+        Ok(Some(if is_aborted { Outcome::Abort } else { Outcome::Commit }))
+    }
+}
+
 impl Log {
-    /// The aborted transactions with records in `[from, to)`. All transactions there must be decided. `first`
-    /// is the index of the segment that contains `from`.
+    /// The aborted transactions with records in `[from, to)` whose markers are in the log. `first` is the index
+    /// of the segment that contains `from`.
     ///
     /// Their markers may be in later segments. The search ends at the first marker after which no transaction
     /// that began below `to` was open.

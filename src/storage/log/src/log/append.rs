@@ -16,10 +16,10 @@ use std::iter::Peekable;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use thalweg_core::batch::{BatchHeader, HEADER_LEN, TimestampType, ValidBatch, crc_of};
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{LeaderEpoch, Moment, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use thalweg_types::batch::{BatchHeader, HEADER_LEN, TimestampType, ValidBatch, crc_of};
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{LeaderEpoch, Moment, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 /// With write caching, a log is synced in the background after this many bytes. A disk that gets gigabytes at
 /// once answers nothing else for seconds, and appends need it now and then.

@@ -3,13 +3,15 @@
 use super::roll::first_written;
 use super::{Lifecycle, Log, summaries};
 use crate::cleaner::{CleanError, Syncs};
+use crate::config::LogConfig;
 use crate::error::{ReadError, StorageError};
 use crate::producer_state::{ProducerEntry, ProducerStates};
 use crate::segment::{CleanedSegment, Segment, SwapFailure};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use thalweg_core::{Offset, ProducerEpoch, ProducerId, Timestamp};
+use thalweg_types::retention::ExpiredSegment;
+use thalweg_types::{Offset, ProducerEpoch, ProducerId, Timestamp};
 
 /// The value of the cleaned offset for a log that was never cleaned.
 pub(super) const NEVER_CLEANED: i64 = -1;
@@ -32,8 +34,10 @@ pub(crate) struct Cleanable {
     pub clean_bytes: u64,
     /// Bytes of the other segments.
     pub dirty_bytes: u64,
-    /// Whether `max.compaction.lag.ms` has passed for a record.
-    pub overdue: bool,
+    /// The end of the last segment with a record for which `max.compaction.lag.ms` has passed.
+    pub overdue_end: Option<Offset>,
+    /// Tombstones from this offset on stay, because a consumer group has not read them.
+    pub unread: Offset,
     /// The [`Log::clean_generation`] for which this is valid.
     pub generation: u64,
 }
@@ -51,6 +55,31 @@ impl Cleanable {
     /// The share of dirty bytes, from 0 to 1.
     pub fn ratio(&self) -> f64 {
         self.dirty_bytes as f64 / (self.clean_bytes + self.dirty_bytes).max(1) as f64
+    }
+
+    /// Whether the dirty part is large or old enough for a cleaning.
+    pub fn is_due(&self, config: &LogConfig) -> bool {
+        self.ratio() > f64::from(config.min_cleanable_dirty_permille) / 1000.0 || self.overdue_end.is_some()
+    }
+
+    /// The segments that were not cleaned yet.
+    pub fn dirty_segments(&self) -> Vec<ExpiredSegment> {
+        let ends = self.segments.iter().skip(1).map(|segment| segment.base()).chain([self.end]);
+        let all = self
+            .segments
+            .iter()
+            .zip(ends)
+            .map(|(segment, end)| ExpiredSegment { end, bytes: segment.size() });
+        all.filter(|segment| segment.end > self.first_dirty).collect()
+    }
+
+    /// Only the segments that have no record from `limit` on. `None` if none of them is dirty.
+    pub fn below(mut self, limit: Offset) -> Option<Cleanable> {
+        let mut dirty = self.dirty_segments();
+        dirty.retain(|segment| segment.end <= limit);
+        let end = dirty.last()?.end;
+        self.segments.retain(|segment| segment.base() < end);
+        Some(Cleanable { end, dirty_bytes: dirty.iter().map(|segment| segment.bytes).sum(), ..self })
     }
 }
 
@@ -194,10 +223,12 @@ impl Log {
         }
         let clean = ends[..count].partition_point(|end| *end <= first_dirty);
         let bytes = |segments: &[Arc<Segment>]| segments.iter().map(|segment| segment.size()).sum::<u64>();
-        let mut overdue = false;
+        let mut overdue_end = None;
         if let Some(lag) = config.max_compaction_lag_ms {
-            for at in clean..count {
-                overdue |= now.millis_since(first_written(&segments, at, now)?) > lag;
+            for (at, end) in ends.iter().enumerate().take(count).skip(clean) {
+                if now.millis_since(first_written(&segments, at, now)?) > lag {
+                    overdue_end = Some(*end);
+                }
             }
         }
         Ok(Some(Cleanable {
@@ -205,7 +236,8 @@ impl Log {
             end,
             clean_bytes: bytes(&segments[..clean]),
             dirty_bytes: bytes(&segments[clean..count]),
-            overdue,
+            overdue_end,
+            unread: Offset(i64::MAX),
             generation,
             segments: segments[..count].to_vec(),
         }))

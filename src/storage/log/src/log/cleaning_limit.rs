@@ -2,7 +2,7 @@
 
 use super::Log;
 use std::sync::Arc;
-use thalweg_core::Offset;
+use thalweg_types::Offset;
 
 /// While this exists, the log's records up to any later offset compact to the same state as at its creation.
 /// Compaction replaces no record by one that was not stable then, and removes no tombstone or marker.

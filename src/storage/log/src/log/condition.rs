@@ -5,9 +5,9 @@ use super::{AbortedWalk, Log, LogRead, ReadBound};
 use crate::AbortedTransaction;
 use parking_lot::Mutex;
 use std::ops::Range;
-use thalweg_core::batch::BatchIter;
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{LeaderEpoch, Offset};
+use thalweg_types::batch::BatchIter;
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::{LeaderEpoch, Offset};
 
 /// The size of one read. Its first batch may be larger.
 const READ_BYTES: usize = 16 << 10;
@@ -75,8 +75,10 @@ impl Log {
         let aborted = Aborted::new(aborted);
         let mut reached = from;
         for header in BatchIter::new(batches).map_while(Result::ok).map(|batch| batch.header) {
-            let is_ignored =
-                header.attributes.is_control() || header.has_only_repeats() || aborted.contains(&header);
+            let is_ignored = header.attributes.is_control()
+                || header.attributes.is_for_one_queue()
+                || header.has_only_repeats()
+                || aborted.contains(&header);
             if header.base_offset > reached || !is_ignored {
                 break;
             }
@@ -129,6 +131,7 @@ impl Log {
                 let Ok(header) = batch.map(|batch| batch.header) else { return (None, from) };
                 let Ok(is_aborted) = aborted.contains(self, &header) else { return (None, from) };
                 let is_ignored = header.attributes.is_control()
+                    || header.attributes.is_for_one_queue()
                     || header.has_only_repeats()
                     || is_aborted
                     || (planted(Bug::ConditionIgnoresUncommitted) && from >= self.high_watermark());

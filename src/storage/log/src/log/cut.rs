@@ -17,8 +17,8 @@ use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use thalweg_core::batch::BatchIter;
-use thalweg_core::{LeaderEpoch, Offset};
+use thalweg_types::batch::BatchIter;
+use thalweg_types::{LeaderEpoch, Offset};
 
 /// Bytes that are copied or read at a time. One batch may be larger.
 const CHUNK_BYTES: u64 = 1 << 20;

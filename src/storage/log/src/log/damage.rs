@@ -19,9 +19,9 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use thalweg_core::batch::{BatchIter, BatchRef, check_crc, empty_batch};
-use thalweg_core::planted::{Bug, planted, safeguards_disabled};
-use thalweg_core::{LeaderEpoch, Offset, Timestamp};
+use thalweg_types::batch::{BatchIter, BatchRef, check_crc, empty_batch};
+use thalweg_types::planted::{Bug, planted, safeguards_disabled};
+use thalweg_types::{LeaderEpoch, Offset, Timestamp};
 
 /// The place of the base offset in a batch.
 const OFFSET_BYTES: Range<usize> = 0..8;
@@ -380,7 +380,7 @@ impl SegmentRepair {
             }
             if header.base_offset < self.next || header.next_offset() > self.end {
                 let (first, last) = (header.base_offset, header.last_offset());
-                let reason = thalweg_core::batch::BatchError::OutOfPlace {
+                let reason = thalweg_types::batch::BatchError::OutOfPlace {
                     first,
                     last,
                     from: self.next,
@@ -491,7 +491,7 @@ impl SegmentRepair {
         Ok(())
     }
 
-    fn refused(&self, reason: thalweg_core::batch::BatchError) -> ReadError {
+    fn refused(&self, reason: thalweg_types::batch::BatchError) -> ReadError {
         let partition = self.log.topic_partition().clone();
         ReadError::Corrupt { partition, segment: self.old.base(), position: 0, reason }
     }

@@ -1,28 +1,30 @@
-//! Appends batches with message ids, and leaves out the repeated records (ADR 59).
+//! Appends batches with message ids, and leaves out the repeated records (design/writes.md).
 //!
 //! The lookup and the write happen under one append lock, so of two concurrent records exactly one is stored.
 
 use super::append::stamp;
 use super::{Appended, Appender, Log, LogMode};
 use crate::error::AppendError;
-use crate::message_ids::{IdError, IdHash, MessageIds};
+use crate::message_ids::{IdError, MessageIds, NewId};
 use crate::producer_state::{ProducerStates, SequenceCheck, SequenceRules};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use thalweg_core::batch::{BatchHeader, ValidBatch};
-use thalweg_core::message_id::Repeat;
-use thalweg_core::transaction::Outcome;
-use thalweg_core::{LeaderEpoch, Moment, Offset, ProducerId, Timestamp};
+use thalweg_types::batch::{BatchHeader, ValidBatch};
+use thalweg_types::message_id::{IdFingerprint, Repeat};
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{LeaderEpoch, Moment, Offset, ProducerId, Timestamp};
 
 /// The records of a batch that have a message id.
 #[derive(Debug, Default)]
 struct Classified {
-    /// The id and offset of each record that is the first with its id.
-    new: Vec<(IdHash, Offset)>,
+    /// The records that are the first with their ids.
+    new: Vec<NewId>,
     repeats: Vec<Repeat>,
     /// The offset of a first record that belongs to another open transaction.
     undecided: Option<Offset>,
+    /// Whether a record has the id of an earlier record with another fingerprint.
+    has_reused_id: bool,
 }
 
 /// Upper bounds for the offsets and times of all message ids in the log. A leader knows which of its own
@@ -66,9 +68,12 @@ impl Log {
             let repeats = classify(ids, batch, base_offset, now.steady)?.repeats;
             return Ok((self.earlier_append(&config, base_offset..=last_offset, timestamp), repeats));
         }
-        let Classified { new, repeats, undecided } = classify(ids, batch, base, now.steady)?;
+        let Classified { new, repeats, undecided, has_reused_id } = classify(ids, batch, base, now.steady)?;
         if let Some(first) = undecided {
             return Err(appender.refuse_undecided(first).into());
+        }
+        if has_reused_id {
+            return Err(IdError::Reused.into());
         }
         let count = header.last_offset_delta as usize + 1;
         if let Some(end) = end {
@@ -90,8 +95,8 @@ impl Log {
         let wants_flush = self.write_as_leader(&mut appender, &config, &stamped, None, now.steady)?;
         appender.id_bound = IdBound { end: header.next_offset(), stored: appender.now };
         if let Some(ids) = &mut appender.message_ids {
-            for (hash, offset) in new {
-                ids.insert(hash, offset, &header, now.steady);
+            for id in new {
+                ids.insert(id, &header, now.steady);
             }
         }
         self.memory.message_ids.count_repeats(repeats.len());
@@ -210,16 +215,21 @@ fn classify(
         return Ok(found);
     }
     let mut in_batch = BTreeMap::new();
-    batch.each_message_id(|index, id| {
-        let hash = ids.hash(id.as_bytes());
+    batch.each_message_id(|index, id, fingerprint| {
+        let hashes = ids.hashes(id.as_bytes(), fingerprint);
         let offset = base.advance(index.into());
-        let earlier = ids.find(hash, now).filter(|entry| entry.offset < base);
-        let first = earlier.map_or_else(|| *in_batch.entry(hash).or_insert(offset), |entry| entry.offset);
+        let earlier = ids.find(hashes, now).filter(|entry| entry.offset < base);
+        let first = earlier
+            .map_or_else(|| *in_batch.entry(hashes.identity()).or_insert(offset), |entry| entry.offset);
         if earlier.is_some_and(|entry| ids.is_undecided(entry, batch.header())) {
             found.undecided = Some(first);
         }
+        found.has_reused_id |= match earlier {
+            Some(entry) => IdFingerprint::differ(entry.fingerprint, fingerprint),
+            None => ids.may_have_moved(id.as_bytes(), hashes, now),
+        };
         if first == offset {
-            found.new.push((hash, offset));
+            found.new.push(NewId { hashes, offset, fingerprint });
         } else {
             found.repeats.push(Repeat { index, first });
         }

@@ -1,8 +1,9 @@
-//! Keeps the message ids of deleted records until their window ends (ADR 59).
+//! Keeps the message ids of deleted records until their window ends (design/writes.md).
 //!
 //! Each replica saves the ids before its log's start passes them. Saved ids count only below that start. Those
 //! above it are left from a crash or a truncation, and are replaced before the start moves again.
 
+use super::aborts::OutcomeWalk;
 use super::{Appender, Log, LogMode, ReadBound};
 use crate::error::{ReadError, StorageError};
 use crate::id_files::{IDS_PER_FILE, IdFiles, StoredId};
@@ -13,8 +14,9 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use thalweg_core::batch::BatchIter;
-use thalweg_core::{LeaderEpoch, Offset, Timestamp};
+use thalweg_types::batch::BatchIter;
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{LeaderEpoch, Offset, Timestamp};
 
 /// An empty file which says that the log has had message ids. Other logs delete their records unread.
 pub(super) const MARKER_FILE: &str = "has-message-ids";
@@ -121,7 +123,7 @@ impl Log {
         // In this order: ids are saved before the start passes them.
         self.message_ids_end() > Offset::ZERO
             && (self.log_start_offset() < before
-                || self.deleted_ids.files.try_lock().is_none_or(|files| !files.is_empty()))
+                || self.deleted_ids.files.try_lock().is_none_or(|files| files.has_ids_below(before)))
     }
 
     /// The first ids among these offsets, whether or not their records are deleted. Blocks for file I/O.
@@ -258,8 +260,8 @@ impl Log {
         page
     }
 
-    /// The ids of one read. Those of transactions count only if the commit is known, because a second record
-    /// is better than none.
+    /// The ids of one read. Those of transactions count only if the log has the commit marker, because a second
+    /// record is better than none.
     fn scan_ids(
         &self,
         offsets: Range<Offset>,
@@ -267,13 +269,9 @@ impl Log {
         now: Timestamp,
     ) -> Result<IdPage, Box<dyn std::error::Error>> {
         let from = offsets.start;
-        let mut bound = ReadBound::LastStable;
-        let mut read = self.read(from, READ_BYTES, bound, true)?;
-        if read.next_offset <= from {
-            // A transaction is open, or the high watermark is inside this batch, as it can be after a restart.
-            bound = ReadBound::LogEnd;
-            read = self.read(from, READ_BYTES, bound, true)?;
-        }
+        // After a restart, the high watermark can be below the markers, or inside the first batch.
+        let read = self.read(from, READ_BYTES, ReadBound::LogEnd, true)?;
+        let mut outcomes = OutcomeWalk::new(self);
         let mut page = IdPage { ids: Vec::new(), next: read.next_offset };
         let mut undecided = 0;
         for batch in BatchIter::new(&read.data) {
@@ -282,16 +280,23 @@ impl Log {
                 page.next = batch.header.base_offset;
                 break;
             }
-            let is_committed = bound.is_stable() || !batch.header.attributes.is_transactional();
-            each_stored_id(&batch, |id, offset, stored| {
+            let outcome = outcomes.outcome(self, &batch.header)?;
+            each_stored_id(&batch, |id, offset, stored, fingerprint| {
                 if !offsets.contains(&offset) || window.is_expired(stored, now) {
                     return;
                 }
-                if is_committed {
+                match outcome {
                     // A time in the future comes from a wrong clock.
-                    page.ids.push(StoredId { id: id.into(), offset, stored: stored.min(now) });
-                } else {
-                    undecided += 1;
+                    Some(Outcome::Commit) => {
+                        page.ids.push(StoredId {
+                            id: id.into(),
+                            offset,
+                            stored: stored.min(now),
+                            fingerprint,
+                        });
+                    }
+                    Some(Outcome::Abort) => {}
+                    None => undecided += 1,
                 }
             })?;
         }

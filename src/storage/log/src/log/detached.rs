@@ -15,7 +15,7 @@ use crate::storage::LogFile;
 use parking_lot::MutexGuard;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use thalweg_core::Offset;
+use thalweg_types::Offset;
 
 impl Log {
     /// Makes the rolls up to `start` stable. Call this before the log start moves there: the snapshots of these

@@ -8,7 +8,7 @@ use super::{Appender, Log};
 use crate::error::{AppendError, StorageError};
 use std::fmt;
 use std::sync::atomic::Ordering;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
 /// In which role a log is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

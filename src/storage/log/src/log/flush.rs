@@ -2,19 +2,20 @@
 
 use super::roll::sync_rolls;
 use super::{Appender, Lifecycle, Log};
+use crate::batched_storage::BatchedStorage;
 use crate::committer::FlushListener;
 use crate::error::StorageError;
 use crate::journal::Frame;
 use crate::producer_state::Snapshot;
 use crate::segment::Segment;
-use crate::storage::{BatchedStorage, Storage};
+use crate::storage::Storage;
 use crate::unsynced::UnsyncedPart;
 use parking_lot::MutexGuard;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
-use thalweg_core::{Offset, Timestamp};
+use thalweg_types::{Offset, Timestamp};
 
 /// The position up to which the active segment is stable, by its own sync or by the journal: the segment's
 /// base offset and a byte position. `None` if the position is not known. Then the segment must be synced

@@ -8,7 +8,7 @@ use crate::error::ReadError;
 use crate::first_batches::FirstBatch;
 use crate::segment::Segment;
 use std::sync::Arc;
-use thalweg_core::Offset;
+use thalweg_types::Offset;
 
 /// The cause of the damage, for users.
 pub(super) const REASON: &str = "the segment's file holds the records of another partition or topic";

@@ -4,8 +4,8 @@ use super::{Lifecycle, Log};
 use crate::error::{ReadError, StorageError};
 use crate::segment::{BatchScan, Scanned, Segment};
 use std::sync::atomic::Ordering;
-use thalweg_core::batch::{BatchError, BatchIter};
-use thalweg_core::{Offset, Timestamp};
+use thalweg_types::batch::{BatchError, BatchIter};
+use thalweg_types::{Offset, Timestamp};
 
 /// The largest size to which one stored batch may decompress, in bytes. The leader checked a lower limit
 /// before it stored the batch.

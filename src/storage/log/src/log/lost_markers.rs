@@ -8,9 +8,9 @@ use crate::producer_state::ProducerStates;
 use crate::segment::{IntactBatches, Segment};
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
-use thalweg_core::batch::BatchHeader;
-use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{Offset, ProducerId, Timestamp};
+use thalweg_types::batch::BatchHeader;
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{Offset, ProducerId, Timestamp};
 
 impl Log {
     /// The markers that were in the `gap` of the `damaged` segment, each with a timestamp. `before` is the producer

@@ -5,9 +5,9 @@ use super::append::{Appended, stamp};
 use crate::error::AppendError;
 use crate::producer_state::{MarkerCheck, ProducerEntry, ProducerStates, SequenceError};
 use std::cmp::Reverse;
-use thalweg_core::batch::{Limits, ValidBatch};
-use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{LeaderEpoch, Moment, Offset, ProducerEpoch, ProducerId, Timestamp};
+use thalweg_types::batch::{Limits, ValidBatch};
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{LeaderEpoch, Moment, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 /// When the sync of a marker is requested.
 #[derive(Clone, Copy, PartialEq, Eq)]

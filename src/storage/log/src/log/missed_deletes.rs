@@ -10,9 +10,9 @@
 use super::{Appender, Log, OpenLog};
 use crate::caught_up::CaughtUp;
 use crate::error::{AppendError, ReadError};
-use thalweg_core::batch::{BatchHeader, BatchIter};
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{LeaderEpoch, Offset, Timestamp};
+use thalweg_types::batch::{BatchHeader, BatchIter};
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::{LeaderEpoch, Offset, Timestamp};
 
 /// What a replica knows about deletions that it may have missed.
 #[derive(Debug, Default)]

@@ -15,6 +15,7 @@ mod aborts;
 mod append;
 mod clean;
 mod cleaning_limit;
+mod cleaning_permit;
 mod condition;
 mod cut;
 mod damage;
@@ -47,6 +48,7 @@ pub(crate) use aborts::AbortedWalk;
 pub use append::Appended;
 pub(crate) use clean::{Cleanable, LastBatch};
 pub use cleaning_limit::CleaningLimit;
+pub use cleaning_permit::PendingCleaning;
 pub use condition::Found;
 pub use cut::CutFile;
 pub use damage::{DamagedRange, SegmentRepair};
@@ -80,8 +82,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::{LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
 use undecided::Undecided;
 
 /// The log of one partition. All methods may be called from any thread. Methods that use files block.
@@ -158,6 +160,7 @@ pub struct Log {
     swapped_end: AtomicI64,
     /// The offsets of all [`CleaningLimit`]s.
     cleaning_limits: Mutex<Vec<Offset>>,
+    cleaning_holds: Mutex<cleaning_permit::Holds>,
 }
 
 /// State that only one append at a time may use.

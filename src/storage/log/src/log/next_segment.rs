@@ -1,4 +1,4 @@
-//! Reserves the disk space of a busy log's next segment in the background (ADR 42).
+//! Reserves the disk space of a busy log's next segment in the background (design/storage.md).
 //!
 //! Without reserved space, ext4 allocates the blocks of a file when it writes them back. It holds a lock of the file
 //! while it reads block bitmaps from the busy disk, and appends wait for that lock. A reservation in the active segment
@@ -9,7 +9,7 @@ use crate::config::LogConfig;
 use crate::segment::Segment;
 use crate::storage::OpenMode;
 use std::path::PathBuf;
-use thalweg_core::{Offset, Timestamp};
+use thalweg_types::{Offset, Timestamp};
 
 /// The name of the file. A start removes files with this ending.
 const FILE_NAME: &str = "next-segment.tmp";

@@ -24,9 +24,9 @@ use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64};
 use std::sync::{Arc, OnceLock};
-use thalweg_core::batch::BatchIter;
-use thalweg_core::planted::safeguards_disabled;
-use thalweg_core::{Offset, Timestamp, TopicId};
+use thalweg_types::batch::BatchIter;
+use thalweg_types::planted::safeguards_disabled;
+use thalweg_types::{Offset, Timestamp, TopicId};
 
 /// Digits of the base offset in a segment's file name.
 const NAME_DIGITS: usize = 20;
@@ -315,6 +315,7 @@ fn assemble(
         tier: Default::default(),
         swapped_end: Default::default(),
         cleaning_limits: Default::default(),
+        cleaning_holds: Default::default(),
     });
     volume.registry.all.insert(log.topic_partition(), &log.me);
     if was_compacted {

@@ -1,8 +1,8 @@
 //! Reads bytes in several pieces as one sequence. Batches can be checked and written without a copy into one
 //! buffer.
 
-use thalweg_core::batch::{BatchError, BatchHeader, CRC_START, HEADER_LEN};
-use thalweg_core::crc32c;
+use thalweg_types::batch::{BatchError, BatchHeader, CRC_START, HEADER_LEN};
+use thalweg_types::crc32c;
 
 /// The rest of a sequence of pieces.
 #[derive(Debug, Clone)]
@@ -63,9 +63,9 @@ impl<'a> Pieces<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::Timestamp;
-    use thalweg_core::batch::{BatchBuilder, BatchIter, ProducerStamp};
-    use thalweg_core::compression::Compression;
+    use thalweg_types::Timestamp;
+    use thalweg_types::batch::{BatchBuilder, BatchIter, ProducerStamp};
+    use thalweg_types::compression::Compression;
 
     fn batches() -> Vec<u8> {
         let sizes = [1, 100, 700];

@@ -6,9 +6,9 @@ use crate::producer_state::{EndedTransaction, ProducerBatch, ProducerStates, sna
 use crate::segment::{BatchScan, Location, ScanError, Segment};
 use crate::state_file;
 use std::sync::Arc;
-use thalweg_core::batch::{BatchHeader, BatchRef, check_crc};
-use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{Offset, ProducerId, Timestamp};
+use thalweg_types::batch::{BatchHeader, BatchRef, check_crc};
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{Offset, ProducerId, Timestamp};
 
 /// Index entries per step of a backward scan. Each entry covers about `index.interval.bytes` of the log.
 const SCAN_STEP_ENTRIES: usize = 64;

@@ -10,9 +10,9 @@ use crate::storage::LogFile;
 use bytes::Bytes;
 use std::io;
 use std::sync::atomic::Ordering;
-use thalweg_core::batch::{Attributes, BatchError, BatchHeader, HEADER_LEN, check_crc};
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
+use thalweg_types::batch::{Attributes, BatchError, BatchHeader, HEADER_LEN, check_crc};
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
 
 /// How far a read may go, and which batches it returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -500,7 +500,7 @@ struct CheckedBatches {
 }
 
 /// Checks the checksums of the batches, and their order, because no checksum covers the offsets. Every read does
-/// that: bytes can change at any time, and many readers check nothing (ADR 44).
+/// that: bytes can change at any time, and many readers check nothing.
 fn check_batches(bytes: &[u8], from: Offset, limits: &Limits) -> CheckedBatches {
     let (mut end, mut next) = (0, None);
     let (mut last_epoch, mut attributes) = (LeaderEpoch::NONE, Attributes::default());

@@ -5,7 +5,7 @@ use crate::error::ReadError;
 use bytes::Bytes;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use thalweg_core::Offset;
+use thalweg_types::Offset;
 
 /// A follower that reads the log. While it exists, batches that it has not read yet stay in memory, within
 /// limits.

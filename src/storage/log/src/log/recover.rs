@@ -11,8 +11,8 @@ use crate::segment::{BatchScan, IntactBatches, Location, ScanError, Scanned, Seg
 use std::io::IoSlice;
 use std::ops::Range;
 use std::sync::Arc;
-use thalweg_core::Offset;
-use thalweg_core::batch::BatchIter;
+use thalweg_types::Offset;
+use thalweg_types::batch::BatchIter;
 
 /// Bytes that are read and written again at a time.
 const REWRITE_CHUNK: usize = 256 << 10;

@@ -7,7 +7,7 @@ use crate::id_files::IdFiles;
 use crate::segment::Segment;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use thalweg_core::{Moment, Offset, Timestamp};
+use thalweg_types::{Moment, Offset, Timestamp};
 
 /// [`Log::delete_records`] deletes up to this many segments before it returns, even beside producers.
 const FEW_SEGMENTS: usize = 16;
@@ -274,9 +274,9 @@ mod tests {
     use crate::storage::OsStorage;
     use crate::{CommitMode, LogConfig, LogManager, LogManagerConfig};
     use std::sync::Arc;
-    use thalweg_core::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
-    use thalweg_core::compression::Compression;
-    use thalweg_core::{
+    use thalweg_types::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
+    use thalweg_types::compression::Compression;
+    use thalweg_types::{
         BrokerId, ClusterId, LeaderEpoch, Offset, PartitionId, Timestamp, TopicName, TopicPartition,
     };
 

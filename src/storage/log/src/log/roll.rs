@@ -9,7 +9,7 @@ use crate::segment::{Location, Segment};
 use crate::storage::OpenMode;
 use std::io::ErrorKind;
 use std::sync::Arc;
-use thalweg_core::{Offset, Timestamp, TopicPartition};
+use thalweg_types::{Offset, Timestamp, TopicPartition};
 
 /// The clock of a producer and the clock of the file system may differ by this many milliseconds.
 const CLOCKS_DIFFER_MS: i64 = 60_000;

@@ -10,9 +10,9 @@ use crate::segment::Segment;
 use crate::state_file::StateFileError;
 use crate::summary::SegmentSummary;
 use std::sync::Arc;
-use thalweg_core::Offset;
-use thalweg_core::crc32c;
-use thalweg_core::planted::{Bug, planted};
+use thalweg_types::Offset;
+use thalweg_types::crc32c;
+use thalweg_types::planted::{Bug, planted};
 
 impl Log {
     /// The summaries that a crash cannot make wrong.
@@ -76,7 +76,7 @@ impl StoredSummaries {
         let mut may_be_uncompacted = false;
         for (at, segment) in segments.iter().enumerate() {
             let Some(summary) = stored.covering(segment.base(), segment.base()) else { continue };
-            segment.note_snapshot(Some((summary.end, summary.snapshot)).filter(|_| summary.snapshot != 0));
+            segment.note_snapshot((summary.snapshot != 0).then_some((summary.end, summary.snapshot)));
             let is_current = match segments.get(at + 1) {
                 Some(next) => summary.end >= next.base(),
                 None => open.clean && Some(summary.end) == open.recovery_point,

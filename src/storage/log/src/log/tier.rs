@@ -7,9 +7,9 @@ use crate::error::ReadError;
 use crate::leader_epoch::LeaderEpochs;
 use crate::{LogConfig, LogRead, ReadBound, RetentionLimits};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use thalweg_core::batch::{BatchHeader, BatchIter};
-use thalweg_core::queue::retention::ExpiredSegment;
-use thalweg_core::{Moment, Offset, Timestamp};
+use thalweg_types::batch::{BatchHeader, BatchIter};
+use thalweg_types::retention::ExpiredSegment;
+use thalweg_types::{Moment, Offset, Timestamp};
 
 /// The state of the copies in the store.
 #[derive(Debug, Default)]

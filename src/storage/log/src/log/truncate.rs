@@ -8,7 +8,7 @@ use crate::segment::Segment;
 use crate::state_file::{self, StateFileError};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use thalweg_core::{LeaderEpoch, Offset};
+use thalweg_types::{LeaderEpoch, Offset};
 
 /// Where a log is cut.
 struct CutPoint {

@@ -16,7 +16,7 @@ use crate::producer_state::{EndedTransaction, ProducerStates};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering};
-use thalweg_core::Offset;
+use thalweg_types::Offset;
 
 const NONE: Offset = Offset(i64::MAX);
 
@@ -141,8 +141,8 @@ impl Undecided {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::ProducerId;
-    use thalweg_core::transaction::Outcome;
+    use thalweg_types::ProducerId;
+    use thalweg_types::transaction::Outcome;
 
     fn ended(first: i64, marker: i64) -> EndedTransaction {
         EndedTransaction {

@@ -5,7 +5,7 @@ use crate::cleaner::{CleanError, CleanJob};
 use crate::log::{Cleanable, Log};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use thalweg_core::{Moment, Timestamp};
+use thalweg_types::{Moment, Timestamp};
 
 impl LogManager {
     /// The log with the largest share of dirty bytes, as a job that the caller runs step by step. `None` if
@@ -48,10 +48,7 @@ impl LogManager {
 fn wanted(log: &Log, now: Timestamp) -> Option<Cleanable> {
     let base = log.first_base();
     match log.cleanable(now) {
-        Ok(found) => {
-            let least = f64::from(log.config().min_cleanable_dirty_permille) / 1000.0;
-            found.filter(|found| found.ratio() > least || found.overdue)
-        }
+        Ok(found) => log.permitted(found?).filter(|permitted| permitted.is_due(&log.config())),
         Err(err) => {
             let err = CleanError::from(err);
             // Retention may have deleted files before they were opened.

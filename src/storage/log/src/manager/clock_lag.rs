@@ -18,7 +18,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use thalweg_core::{Moment, Timestamp, crc32c};
+use thalweg_types::{Moment, Timestamp, crc32c};
 
 /// The name of the note in a data directory. It is one line: the lag in milliseconds, and a checksum.
 const CLOCK_LAG: &str = "clock-lag";

@@ -6,6 +6,7 @@
 
 use super::LogManager;
 use super::dir::DataDir;
+use super::dir_choice::Arrival;
 use super::open::location;
 use crate::config::LogConfig;
 use crate::error::{OpenError, StorageError};
@@ -13,7 +14,7 @@ use crate::log::{Log, OpenLog};
 use crate::partition_metadata;
 use std::io;
 use std::sync::Arc;
-use thalweg_core::{Offset, Timestamp, TopicId, TopicPartition};
+use thalweg_types::{Offset, Timestamp, TopicId, TopicPartition};
 
 /// With fewer new logs than this in a data directory, each log is synced by itself. The sync of a batch
 /// covers the whole file system, including the writes of other programs.
@@ -28,37 +29,46 @@ pub struct NewLog {
     pub topic_id: Option<TopicId>,
     /// Its configuration.
     pub config: LogConfig,
+    /// Whether other replicas may already have records, which this log will copy.
+    pub has_backlog: bool,
 }
 
 type Opened = Result<Arc<Log>, OpenError>;
 
 impl LogManager {
     /// [`LogManager::get_or_create`] for many logs. Returns the results in the same order. New logs are
-    /// stable when this returns. Each partition may occur only once.
-    pub fn get_or_create_many(&self, wanted: &[NewLog], now: Timestamp) -> Vec<Opened> {
+    /// stable when this returns. Each partition may occur only once. `arrivals` returns the logs that
+    /// are still being copied, for the choice of directories.
+    pub fn get_or_create_many(
+        &self,
+        wanted: &[NewLog],
+        arrivals: impl FnOnce() -> Vec<Arrival>,
+        now: Timestamp,
+    ) -> Vec<Opened> {
         let _changes = self.changes.lock();
         self.undelete_many(wanted, now);
         let mut answers: Vec<Option<Opened>> = wanted.iter().map(|_| None).collect();
         let mut new: Vec<(usize, &DataDir)> = Vec::new();
-        let mut load: Vec<usize> = self.dirs.iter().map(|dir| dir.volume.log_count()).collect();
+        let mut choice = self.dir_choice(arrivals);
         for (i, log) in wanted.iter().enumerate() {
-            let emptiest = (0..self.dirs.len())
-                .filter(|at| self.dirs[*at].volume.failure().is_none())
-                .min_by_key(|at| load[*at]);
-            match emptiest {
-                // Partitions that already have a log or a folder are handled one by one.
-                Some(at) if self.is_free(&log.partition) && !self.has_renamed_folder(log) => {
-                    load[at] += 1;
-                    new.push((i, &self.dirs[at]));
-                }
-                _ => answers[i] = Some(self.create_one(log, now)),
+            if self.is_free(&log.partition)
+                && !self.has_renamed_folder(log)
+                && let Some(dir) = choice.choose(log.has_backlog)
+            {
+                new.push((i, dir));
+                continue;
             }
+            // Partitions that already have a log or a folder are handled one by one.
+            let choose_dir = || choice.choose(log.has_backlog);
+            let NewLog { partition, topic_id, config, .. } = log;
+            answers[i] =
+                Some(self.get_or_create_locked(partition, *topic_id, config.clone(), choose_dir, now));
         }
         for dir in &self.dirs {
             let here: Vec<usize> =
                 new.iter().filter(|(_, at)| std::ptr::eq(*at, dir)).map(|(i, _)| *i).collect();
             if here.len() < MIN_BATCH {
-                here.iter().for_each(|i| answers[*i] = Some(self.create_one(&wanted[*i], now)));
+                here.iter().for_each(|i| answers[*i] = Some(self.create_one(dir, &wanted[*i], now)));
                 continue;
             }
             let logs: Vec<&NewLog> = here.iter().map(|i| &wanted[*i]).collect();
@@ -69,8 +79,8 @@ impl LogManager {
         answers.into_iter().map(|answer| answer.unwrap_or(Err(OpenError::AllFailed))).collect()
     }
 
-    fn create_one(&self, log: &NewLog, now: Timestamp) -> Opened {
-        self.get_or_create_locked(&log.partition, log.topic_id, log.config.clone(), now)
+    fn create_one(&self, dir: &DataDir, log: &NewLog, now: Timestamp) -> Opened {
+        self.get_or_create_locked(&log.partition, log.topic_id, log.config.clone(), || Some(dir), now)
     }
 
     /// Whether the log was set aside, or kept after the deletion of its topic.
@@ -94,12 +104,12 @@ impl LogManager {
         let batch = match self.storage.begin_batch(dir.path()) {
             Ok(Some(batch)) => batch,
             // The storage does not support batches, or there is no free file handle.
-            Ok(None) | Err(_) => return wanted.iter().map(|log| self.create_one(log, now)).collect(),
+            Ok(None) | Err(_) => return wanted.iter().map(|log| self.create_one(dir, log, now)).collect(),
         };
         let names: Vec<_> = wanted.iter().map(|log| &log.partition).collect();
         if dir.volume.forget_on_disk(&names).is_err() {
             // Each log reports its own error.
-            return wanted.iter().map(|log| self.create_one(log, now)).collect();
+            return wanted.iter().map(|log| self.create_one(dir, log, now)).collect();
         }
         let mut created: Vec<Opened> = wanted.iter().map(|log| self.write_new(dir, log, now)).collect();
         let synced = batch.sync();

@@ -13,7 +13,7 @@ use crate::storage::{OpenMode, Storage};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
-use thalweg_core::{Timestamp, TopicPartition};
+use thalweg_types::{Timestamp, TopicPartition};
 
 /// The end of the folder name of a deleted partition.
 const SUFFIX: &str = "-delete";
@@ -268,7 +268,7 @@ impl LogManager {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::{PartitionId, TopicName};
+    use thalweg_types::{PartitionId, TopicName};
 
     #[test]
     fn the_longest_topic_name_still_gives_a_file_name() {

@@ -1,6 +1,7 @@
 //! One data directory of a log manager.
 
 use super::{DirState, IsForeign, KnownTopicId, LogManagerConfig};
+use crate::batched_storage::BatchedStorage;
 use crate::data_dir::{self, LastShutdown, LockError};
 use crate::disk_space;
 use crate::error::{OpenError, StorageError};
@@ -8,14 +9,14 @@ use crate::log::Log;
 use crate::meta_properties::MetaProperties;
 use crate::parallel::for_all;
 use crate::state_file::{StateFileError, StateFileErrorKind};
-use crate::storage::{BatchedStorage, DirLock, Storage};
+use crate::storage::{DirLock, Storage};
 use crate::uuid_text::DirectoryId;
 use crate::volume::Volume;
 use std::path::Path;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use thalweg_core::{BrokerEpoch, Offset};
+use thalweg_types::{BrokerEpoch, Offset};
 
 /// With fewer logs than this, each one is synced by itself. The sync of a batch covers the whole file system,
 /// including the writes of other programs.
@@ -24,6 +25,8 @@ pub(super) const MIN_BATCH: usize = 64;
 pub(super) struct DataDir {
     pub volume: Arc<Volume>,
     pub id: DirectoryId,
+    /// Equal for directories that share their disk space.
+    pub file_system: u64,
     /// Whether the directory was last closed cleanly.
     pub clean: bool,
     /// The broker epoch at that time, if the marker has it.
@@ -88,10 +91,12 @@ impl DataDir {
         volume.set_damaged(data_dir::is_damaged(&**storage, path)?);
         let (id, opened) = (properties.directory_id, OnceLock::new());
         let is_foreign = Arc::clone(&config.is_foreign);
+        let file_system = storage.file_system(path).map_err(|err| StorageError::io("read", path, err))?;
         let checked_logs = AtomicUsize::new(0);
         Ok(DataDir {
             volume,
             id,
+            file_system,
             clean,
             clean_epoch,
             registration,

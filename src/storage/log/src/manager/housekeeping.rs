@@ -5,7 +5,7 @@ use crate::log::Log;
 use crate::parallel::for_all;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use thalweg_core::{Moment, Offset, Timestamp};
+use thalweg_types::{Moment, Offset, Timestamp};
 
 /// Limits how many lines of high watermarks are written per millisecond, on average. With more than 20,000
 /// logs that have records, the interval between two checkpoints is therefore longer than the default.

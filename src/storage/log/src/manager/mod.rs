@@ -5,6 +5,7 @@ mod clock_lag;
 mod create;
 mod delete;
 mod dir;
+mod dir_choice;
 mod disk_space;
 mod failed_disks;
 mod housekeeping;
@@ -28,6 +29,7 @@ use clock_lag::ClockLag;
 pub use create::NewLog;
 use delete::DeletedFolder;
 use dir::DataDir;
+pub use dir_choice::Arrival;
 use housekeeping::LastRuns;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,7 +39,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use thalweg_core::{BrokerEpoch, BrokerId, ClusterId, Offset, TopicId, TopicPartition};
+use thalweg_types::{BrokerEpoch, BrokerId, ClusterId, Offset, TopicId, TopicPartition};
 pub use undelete::LogToKeep;
 
 /// Free read buffers that are kept for reuse, in bytes.

@@ -29,7 +29,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
-use thalweg_core::{Offset, Timestamp, TopicId, TopicPartition};
+use thalweg_types::{Offset, Timestamp, TopicId, TopicPartition};
 
 impl LogManager {
     /// Locks and checks the data directories, and opens all logs in them. Logs in a directory that was not
@@ -111,8 +111,7 @@ impl LogManager {
         })
     }
 
-    /// The log of a partition. Creates the log in the data directory with the fewest logs if it does not
-    /// exist.
+    /// The log of a partition. Creates the log if it does not exist.
     ///
     /// A log with another topic id is an error. It belongs to an older topic with the same name and must be
     /// deleted first. A folder with the partition's name that is not a log of this topic is set aside, and
@@ -125,15 +124,23 @@ impl LogManager {
         now: Timestamp,
     ) -> Result<Arc<Log>, OpenError> {
         let _changes = self.changes.lock();
-        self.get_or_create_locked(partition, topic_id, config, now)
+        self.get_or_create_locked(
+            partition,
+            topic_id,
+            config,
+            || self.dir_choice(Vec::new).choose(false),
+            now,
+        )
     }
 
-    /// [`LogManager::get_or_create`] for a caller that holds the `changes` lock.
-    pub(super) fn get_or_create_locked(
-        &self,
+    /// [`LogManager::get_or_create`] for a caller that holds the `changes` lock. `choose_dir` is called if the log
+    /// is new.
+    pub(super) fn get_or_create_locked<'a>(
+        &'a self,
         partition: &TopicPartition,
         topic_id: Option<TopicId>,
         config: LogConfig,
+        choose_dir: impl FnOnce() -> Option<&'a DataDir>,
         now: Timestamp,
     ) -> Result<Arc<Log>, OpenError> {
         self.check_open()?;
@@ -158,9 +165,7 @@ impl LogManager {
                 if let Some(log) = self.restore_set_aside(partition, topic_id, &config, now)? {
                     return Ok(log);
                 }
-                let usable = self.dirs.iter().filter(|dir| dir.volume.failure().is_none());
-                let dir = usable.min_by_key(|dir| dir.volume.log_count()).ok_or(OpenError::AllFailed)?;
-                (dir, false)
+                (choose_dir().ok_or(OpenError::AllFailed)?, false)
             }
         };
         dir.volume.forget_on_disk(&[partition]).inspect_err(|err| dir.volume.watch.note(err))?;

@@ -18,8 +18,8 @@ use crate::storage::{LogFile, OpenMode, Storage};
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::batch::BatchIter;
-use thalweg_core::{Offset, Timestamp, TopicId, TopicPartition};
+use thalweg_types::batch::BatchIter;
+use thalweg_types::{Offset, Timestamp, TopicId, TopicPartition};
 
 /// Bytes that are copied at a time.
 const COPY_BYTES: usize = 4 << 20;

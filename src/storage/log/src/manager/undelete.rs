@@ -3,17 +3,18 @@
 use super::dir::{DataDir, MIN_BATCH};
 use super::set_aside_logs::{log_bytes, write_note};
 use super::{LogManager, NewLog};
+use crate::batched_storage::BatchedStorage;
 use crate::config::LogConfig;
 use crate::deleted_logs::SUFFIX;
 use crate::error::{OpenError, StorageError};
 use crate::log::Log;
 use crate::parallel::for_all;
 use crate::set_aside::{KnownTopic, LogOffsets, MAX_NAME, Note, SetAside, folder_name};
-use crate::storage::{BatchedStorage, Storage};
+use crate::storage::Storage;
 use parking_lot::Mutex;
 use std::path::Path;
 use std::sync::Arc;
-use thalweg_core::{PartitionId, Timestamp, TopicId, TopicPartition};
+use thalweg_types::{PartitionId, Timestamp, TopicId, TopicPartition};
 
 /// The log of a deleted topic.
 #[derive(Debug)]

@@ -3,9 +3,9 @@
 
 use super::{BatchMetadata, MAX_OPEN_TRANSACTIONS, ProducerBatch, ProducerEntry};
 use std::cmp::Ordering;
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 /// What to do with a valid batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

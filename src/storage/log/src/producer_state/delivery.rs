@@ -1,8 +1,9 @@
 //! The last batch of delayed records that a partition has got. Its shard repeats it until it learns that the partition has
-//! it, and may be down for any time. So the producers of the last deliveries do not expire (ADR 52).
+//! it, and may be down for any time. So the producers of the last deliveries do not expire
+//! (design/writes.md).
 
 use super::{ProducerStates, SnapshotEntry, decode_snapshot, encode_snapshot};
-use thalweg_core::{Offset, ProducerId};
+use thalweg_types::{Offset, ProducerId};
 
 /// The number of these producers. Each leader of the shard has another, and a former leader may still send its batch.
 pub(super) const KEPT_DELIVERIES: usize = 16;

@@ -2,8 +2,8 @@
 
 use super::{NO_COORDINATOR_EPOCH, SnapshotEntry};
 use std::collections::VecDeque;
-use thalweg_core::batch::BatchHeader;
-use thalweg_core::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use thalweg_types::batch::BatchHeader;
+use thalweg_types::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 /// The number of batches that are remembered for each producer. An idempotent producer may have this many
 /// batches in flight (`max.in.flight.requests.per.connection`).

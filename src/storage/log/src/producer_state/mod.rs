@@ -41,8 +41,8 @@ use crate::state_file::StateFileError;
 use crate::storage::Storage;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
-use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{Offset, ProducerId, Timestamp};
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{Offset, ProducerId, Timestamp};
 
 /// The most producers that one partition remembers. Above it the producers that were idle the longest are
 /// removed as if they had expired. Producers with an open transaction stay, and so do those of the last deliveries of

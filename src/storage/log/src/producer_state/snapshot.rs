@@ -10,7 +10,7 @@
 use crate::state_file::{self, StateFileError};
 use crate::storage::Storage;
 use std::path::Path;
-use thalweg_core::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, crc32c};
+use thalweg_types::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, crc32c};
 
 const VERSION: i16 = 1;
 /// The start of the checksummed part, after the version and the checksum.

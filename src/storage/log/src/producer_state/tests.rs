@@ -4,11 +4,12 @@ use super::delivery::KEPT_DELIVERIES;
 use super::entry::retreat;
 use super::*;
 use crate::state_file::StateFileErrorKind;
-use crate::storage::{FaultError, OpKind, OpenMode, SimStorage};
+use crate::storage::OpenMode;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
-use thalweg_core::transaction::Outcome;
-use thalweg_core::{ErrorCode, ProducerEpoch, Sequence, crc32c};
+use thalweg_sim_disk::{FaultError, OpKind, SimStorage};
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{ErrorCode, ProducerEpoch, Sequence, crc32c};
 
 const NOW: Timestamp = Timestamp(1_000);
 
@@ -209,7 +210,7 @@ fn a_replica_with_a_gap_takes_its_open_transaction_for_the_present_one() {
     compacted.apply(&nth(0), NOW);
     compacted.apply_end_marker(&numbered(4, None), Offset(1), NOW, NOW);
     compacted.note_gap();
-    let storage = crate::storage::SimStorage::new(1);
+    let storage = thalweg_sim_disk::SimStorage::new(1);
     let dir = Path::new("/t-0");
     storage.create_dir_all(dir).unwrap();
     compacted.take_snapshot(&storage, dir).unwrap();

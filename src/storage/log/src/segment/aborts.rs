@@ -14,8 +14,8 @@ use parking_lot::MutexGuard;
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
-use thalweg_core::Offset;
-use thalweg_core::planted::{Bug, planted};
+use thalweg_types::Offset;
+use thalweg_types::planted::{Bug, planted};
 
 pub(super) type AbortIndex = IndexFile<AbortedTransaction>;
 

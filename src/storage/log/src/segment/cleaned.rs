@@ -14,7 +14,7 @@
 //! needs earlier segments. So each rename of that index is synced before the `.log` file is renamed.
 //!
 //! The file is written with direct I/O if the file system supports it. Otherwise hundreds of megabytes would
-//! wait in the page cache, and the next sync of an append would wait for them (ADR 22).
+//! wait in the page cache, and the next sync of an append would wait for them (design/storage.md).
 
 use super::aligned_buffer::AlignedBuffer;
 use super::{BatchScan, LOG_EXTENSION, Location, Scanned, Segment, index::SegmentIndex, summary::Known};
@@ -27,8 +27,8 @@ use crate::storage::{LogFile, OpenMode};
 use std::io::{self, ErrorKind, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::Offset;
-use thalweg_core::batch::BatchHeader;
+use thalweg_types::Offset;
+use thalweg_types::batch::BatchHeader;
 
 /// The end of the names of files that are being written.
 const CLEANED: &str = ".cleaned";

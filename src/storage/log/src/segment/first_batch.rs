@@ -3,7 +3,7 @@
 use super::Segment;
 use crate::first_batches::FirstBatch;
 use std::sync::atomic::Ordering;
-use thalweg_core::batch::{BatchHeader, HEADER_LEN, check_crc};
+use thalweg_types::batch::{BatchHeader, HEADER_LEN, check_crc};
 
 impl Segment {
     /// The first batch that the segment must have, if it is known.

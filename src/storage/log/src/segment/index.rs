@@ -7,7 +7,7 @@ use crate::index::{IndexFile, path_of};
 use crate::storage::Storage;
 use std::io;
 use std::path::Path;
-use thalweg_core::{Offset, Timestamp};
+use thalweg_types::{Offset, Timestamp};
 
 /// The largest timestamp up to a position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -209,7 +209,7 @@ fn relative(base: Offset, offset: Offset) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::{FaultError, OpKind, SimStorage};
+    use thalweg_sim_disk::{FaultError, OpKind, SimStorage};
 
     #[test]
     fn half_a_store_leaves_everything_in_memory() {

@@ -4,8 +4,8 @@ use super::{BatchScan, ScanError, Scanned};
 use crate::storage::LogFile;
 use std::io;
 use std::ops::Range;
-use thalweg_core::Offset;
-use thalweg_core::batch::{BatchHeader, HEADER_LEN};
+use thalweg_types::Offset;
+use thalweg_types::batch::{BatchHeader, HEADER_LEN};
 
 /// Bytes that are searched at a time for the start of a batch.
 const SEARCH_BYTES: usize = 256 << 10;

@@ -9,7 +9,7 @@ use super::Segment;
 use crate::storage::OpenMode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use thalweg_core::{Moment, Timestamp};
+use thalweg_types::{Moment, Timestamp};
 
 /// The modification time of a file may differ from the true time by this many milliseconds.
 const TOLERANCE_MS: i64 = 60_000;

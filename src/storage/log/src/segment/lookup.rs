@@ -3,7 +3,7 @@
 use super::{BatchScan, MaxTimestamp, ScanError, Scanned, Segment, index::SegmentIndex, loaded};
 use crate::error::{ReadError, StorageError};
 use parking_lot::MutexGuard;
-use thalweg_core::{Offset, Timestamp};
+use thalweg_types::{Offset, Timestamp};
 
 impl Segment {
     /// The first batch that ends at or after `offset`. `None` if this segment has none.

@@ -34,7 +34,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use summary::Known;
-use thalweg_core::{Offset, Timestamp, TopicPartition};
+use thalweg_types::{Offset, Timestamp, TopicPartition};
 
 /// The extension of the file with the batches.
 pub(crate) const LOG_EXTENSION: &str = "log";

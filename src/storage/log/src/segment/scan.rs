@@ -2,8 +2,8 @@
 
 use crate::storage::LogFile;
 use std::io;
-use thalweg_core::Offset;
-use thalweg_core::batch::{BatchError, BatchHeader, HEADER_LEN, check_crc};
+use thalweg_types::Offset;
+use thalweg_types::batch::{BatchError, BatchHeader, HEADER_LEN, check_crc};
 
 /// Bytes that are read at a time if whole batches are needed.
 const WINDOW_CHECKED: usize = 1 << 20;

@@ -3,7 +3,7 @@
 use super::Segment;
 use crate::error::ReadError;
 use crate::summary::SegmentSummary;
-use thalweg_core::{Offset, Timestamp};
+use thalweg_types::{Offset, Timestamp};
 
 /// What was written to the derived files, was read from the batches, or comes from a summary.
 #[derive(Debug, Default)]

@@ -8,7 +8,7 @@ use crate::index::{self as index_file, aborted, offset, time};
 use crate::storage::Storage;
 use std::io::{self, IoSlice};
 use std::sync::atomic::Ordering;
-use thalweg_core::Offset;
+use thalweg_types::Offset;
 
 /// The largest size of a [tiny](Segment::is_tiny) segment, in bytes.
 const TINY_BYTES: u64 = 32 << 10;

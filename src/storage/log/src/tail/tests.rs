@@ -1,7 +1,7 @@
 use super::*;
-use thalweg_core::Timestamp;
-use thalweg_core::batch::{BatchBuilder, HEADER_LEN, ProducerStamp};
-use thalweg_core::compression::Compression;
+use thalweg_types::Timestamp;
+use thalweg_types::batch::{BatchBuilder, HEADER_LEN, ProducerStamp};
+use thalweg_types::compression::Compression;
 
 /// One batch of one record at `base`, of about `size` bytes.
 fn batch(base: i64, size: usize) -> (BatchHeader, Bytes) {

@@ -5,12 +5,13 @@ use crate::harness::{EPOCH, NOW, flush, small, stamp, stored};
 use crate::transacted::*;
 use std::collections::BTreeSet;
 use std::path::Path;
-use thalweg_core::batch::{BatchIter, ProducerStamp, ValidBatch};
-use thalweg_core::compression::Compression;
-use thalweg_core::transaction::Outcome;
-use thalweg_core::{LeaderEpoch, Offset};
-use thalweg_log::storage::{SimStorage, Storage};
+use thalweg_log::storage::Storage;
 use thalweg_log::{LogConfig, LogMode, ReadBound};
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::batch::{BatchIter, ProducerStamp, ValidBatch};
+use thalweg_types::compression::Compression;
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{LeaderEpoch, Offset};
 
 const DAY: i64 = 86_400_000;
 
@@ -139,7 +140,7 @@ fn a_follower_stores_the_same_bytes_and_knows_the_same_transactions() {
     leader.write(7, 0, 0, 1).unwrap();
     leader.replicate_to(&follower);
     let marker = marker(2, 19, Outcome::Commit).encode(NOW);
-    let marker = ValidBatch::check_internal(marker, &thalweg_core::batch::Limits::default()).unwrap();
+    let marker = ValidBatch::check_internal(marker, &thalweg_types::batch::Limits::default()).unwrap();
     let at = Offset(leader.log.log_end_offset().get() - 2);
     let read = leader.log.read(at, 78, ReadBound::LogEnd, true).unwrap();
     assert_eq!(read.data[..], stored(&marker, at, EPOCH));

@@ -3,9 +3,10 @@
 use crate::harness::*;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::{Offset, Timestamp};
-use thalweg_log::storage::{OsStorage, SimStorage, Storage};
+use thalweg_log::storage::{OsStorage, Storage};
 use thalweg_log::{Log, LogConfig, LogManager, ReadBound};
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::{Offset, Timestamp};
 
 const BATCH_BYTES: usize = 1_000_000;
 

@@ -7,11 +7,12 @@ use crate::harness::{
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, Timestamp};
-use thalweg_log::storage::{FaultError, OpKind, OpenMode, SimStorage, Storage};
+use thalweg_log::storage::{OpenMode, Storage};
 use thalweg_log::{
     AppendError, FlushListener, Log, LogConfig, LogManager, ReadBound, SequenceError, StorageError,
 };
+use thalweg_sim_disk::{FaultError, OpKind, SimStorage};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 
 const DIR: &str = "/data";
 
@@ -347,7 +348,7 @@ fn c15_an_append_that_fails_at_a_roll_changes_nothing_and_may_be_repeated() {
             let next = crate::harness::batch_of(
                 &[2],
                 1200,
-                thalweg_core::compression::Compression::None,
+                thalweg_types::compression::Compression::None,
                 stamp(9, 0, 20),
             );
             let kinds = [OpKind::Open, OpKind::Write, OpKind::SyncData, OpKind::SyncDir, OpKind::Rename];
@@ -385,7 +386,7 @@ fn c15_a_snapshot_ahead_of_the_log_is_not_used() {
     // This batch fills the segment and is not synced. The roll after it writes a snapshot that includes the
     // batch.
     let big =
-        crate::harness::batch_of(&[2], 1200, thalweg_core::compression::Compression::None, stamp(9, 0, 1));
+        crate::harness::batch_of(&[2], 1200, thalweg_types::compression::Compression::None, stamp(9, 0, 1));
     log.append_as_leader(&big, EPOCH, NOW).unwrap();
     log.append_as_leader(&plain(3, 1000), EPOCH, NOW).unwrap();
     assert_eq!(names(&sim, ".snapshot").len(), 1);

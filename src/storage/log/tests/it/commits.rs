@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
-use thalweg_core::Offset;
-use thalweg_log::storage::{SimStorage, Storage};
+use thalweg_log::storage::Storage;
 use thalweg_log::{AppendError, CommitMode, FlushListener, LogConfig, LogManager, StorageError};
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::Offset;
 
 const DIR: &str = "/data";
 /// A thread that takes longer than this counts as hung.

@@ -3,10 +3,10 @@
 
 use crate::harness::{NOW, read_from, small};
 use std::collections::BTreeMap;
-use thalweg_core::batch::{BatchBuilder, BatchIter, Limits, ProducerStamp, ValidBatch};
-use thalweg_core::compression::Compression;
-use thalweg_core::{Offset, Timestamp};
 use thalweg_log::{CleanStats, CleanStep, Log, LogConfig, LogManager, ReadBound};
+use thalweg_types::batch::{BatchBuilder, BatchIter, Limits, ProducerStamp, ValidBatch};
+use thalweg_types::compression::Compression;
+use thalweg_types::{Offset, Timestamp};
 
 /// Memory for a cleaner's map that no test fills.
 pub const PLENTY: usize = 1 << 16;

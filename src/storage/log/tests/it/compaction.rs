@@ -5,13 +5,14 @@ use crate::harness::{EPOCH, NOW, flush, open, open_log, read_from, stamp, tp};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use thalweg_core::batch::{BatchIter, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use thalweg_log::dump::{self, FindingKind};
-use thalweg_log::storage::{OpenMode, SimStorage, Storage};
+use thalweg_log::storage::{OpenMode, Storage};
 use thalweg_log::{AppendError, CleanStep, Log, LogConfig, LogManager, LogMode, ReadBound};
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::batch::{BatchIter, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 pub const DIR: &str = "/data";
 pub const DAY: i64 = 86_400_000;
@@ -247,6 +248,73 @@ fn c16_tombstones_outlive_their_data_and_do_expire() {
     assert!(broker.clean_at(later(11 * DAY)));
     assert!(!broker.has(tombstone));
     assert!(rows(&broker.log).iter().all(|row| row.key.as_deref() != Some("k")));
+}
+
+/// Permits a cleaning for readers at these offsets, and runs it. Returns whether anything was cleaned.
+fn clean_for_readers(
+    broker: &Broker,
+    now: Timestamp,
+    unfinished: Offset,
+    unread: Offset,
+    max_bytes: u64,
+) -> bool {
+    let pending = broker.log.pending_cleaning(now).unwrap().unwrap();
+    broker.log.permit_cleaning(&pending, pending.work.hold(unfinished, unread, max_bytes));
+    broker.clean_at(now)
+}
+
+const NO_READER: Offset = Offset(i64::MAX);
+
+#[test]
+fn only_what_a_permit_covers_is_compacted() {
+    let broker = Broker::new(LogConfig { needs_cleaning_permit: true, ..compact() });
+    let replaced_value = |broker: &Broker| {
+        let old = broker.put("k", Some("old"));
+        broker.put("k", Some("new"));
+        broker.roll();
+        broker.commit();
+        old
+    };
+    let finished = replaced_value(&broker);
+    broker.roll();
+    let unfinished = replaced_value(&broker);
+    assert!(!broker.clean_at(NOW));
+    assert!(clean_for_readers(&broker, NOW, unfinished, NO_READER, u64::MAX));
+    assert!(!broker.has(finished) && broker.has(unfinished));
+
+    // A permit covers no later record.
+    let pending = broker.log.pending_cleaning(NOW).unwrap().unwrap();
+    broker.log.permit_cleaning(&pending, pending.work.hold(NO_READER, NO_READER, u64::MAX));
+    let unknown = replaced_value(&broker);
+    assert!(broker.clean_at(NOW));
+    assert!(!broker.has(unfinished) && broker.has(unknown));
+    assert!(!broker.reopen().clean_at(NOW));
+}
+
+#[test]
+fn expired_tombstones_stay_for_a_group_up_to_the_limit() {
+    let broker =
+        Broker::new(LogConfig { needs_cleaning_permit: true, delete_retention_ms: DAY, ..compact() });
+    let value = broker.put("b", Some("v"));
+    let tombstones = ["a", "b", "c"].map(|key| {
+        let tombstone = broker.put(key, None);
+        // Large values with their own keys keep the segments apart.
+        let large = "x".repeat(broker.config.segment_bytes as usize - 100);
+        broker.put(&format!("after-{key}"), Some(&large));
+        tombstone
+    });
+    let remaining = |broker: &Broker, days: i64, max_bytes: u64| {
+        broker.roll();
+        broker.commit();
+        assert!(clean_for_readers(broker, later(days * DAY), NO_READER, tombstones[1], max_bytes));
+        tombstones.map(|tombstone| broker.has(tombstone))
+    };
+    assert_eq!(remaining(&broker, 0, u64::MAX), [true; 3]);
+    assert!(!broker.has(value));
+    assert_eq!(remaining(&broker, 2, u64::MAX), [false, true, true]);
+    let broker = broker.reopen();
+    assert_eq!(remaining(&broker, 3, u64::MAX), [false, true, true]);
+    assert_eq!(remaining(&broker, 4, 1), [false, false, true]);
 }
 
 /// Catalogue 16, KIP-534: further cleanings do not extend the delete horizon.

@@ -4,11 +4,12 @@ use crate::compacted::{PLENTY, compact, keyed, row, rows};
 use crate::compaction::{Broker, DAY, DIR, later};
 use crate::harness::{EPOCH, NOW, flush, open_log, tp};
 use std::path::Path;
-use thalweg_core::Offset;
-use thalweg_core::batch::ProducerStamp;
-use thalweg_core::compression::Compression;
-use thalweg_log::storage::{FaultError, OpKind, Storage};
+use thalweg_log::storage::Storage;
 use thalweg_log::{CleanStep, LogConfig, LogMode};
+use thalweg_sim_disk::{FaultError, OpKind};
+use thalweg_types::Offset;
+use thalweg_types::batch::ProducerStamp;
+use thalweg_types::compression::Compression;
 
 #[test]
 fn a_cleaning_that_meets_a_truncation_a_deletion_or_a_close_leaves_the_log_alone() {

@@ -6,11 +6,12 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use thalweg_core::batch::ProducerStamp;
-use thalweg_core::compression::Compression;
-use thalweg_core::{LeaderEpoch, Offset, Timestamp};
-use thalweg_log::storage::{SimStorage, Storage};
+use thalweg_log::storage::Storage;
 use thalweg_log::{CleanStep, Log, LogConfig, LogManager};
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::batch::ProducerStamp;
+use thalweg_types::compression::Compression;
+use thalweg_types::{LeaderEpoch, Offset, Timestamp};
 
 const DIR: &str = "/data";
 const HOUR: i64 = 3_600_000;

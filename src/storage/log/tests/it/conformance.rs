@@ -5,11 +5,12 @@ use crate::model::Model;
 use proptest::prelude::*;
 use std::path::Path;
 use std::sync::Arc;
-use thalweg_core::batch::ProducerStamp;
-use thalweg_core::compression::Compression;
-use thalweg_core::{LeaderEpoch, Offset, Timestamp};
-use thalweg_log::storage::{OsStorage, SimStorage, Storage};
+use thalweg_log::storage::{OsStorage, Storage};
 use thalweg_log::{AppendError, Log, LogConfig, LogManager, ReadBound, ReadError};
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::batch::ProducerStamp;
+use thalweg_types::compression::Compression;
+use thalweg_types::{LeaderEpoch, Offset, Timestamp};
 
 #[derive(Debug, Clone)]
 enum Op {

@@ -7,10 +7,11 @@ use crate::harness::{
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use thalweg_core::batch::{BatchIter, ValidBatch};
-use thalweg_core::{LeaderEpoch, Offset};
-use thalweg_log::storage::{FaultError, OpKind, OpenMode, SimStorage, Storage};
+use thalweg_log::storage::{OpenMode, Storage};
 use thalweg_log::{AppendError, Log, LogManager, ReadBound};
+use thalweg_sim_disk::{FaultError, OpKind, SimStorage};
+use thalweg_types::batch::{BatchIter, ValidBatch};
+use thalweg_types::{LeaderEpoch, Offset};
 
 const DIR: &str = "/data";
 const PRODUCERS: i64 = 2;
@@ -312,7 +313,7 @@ impl Machine {
         log.append_as_leader(&batch, EPOCH.max(self.promise.epoch), NOW).unwrap();
         self.running.as_ref().unwrap().0.run_committers();
         assert_eq!(log.flushed_offset(), base.advance(1));
-        assert_eq!(log.offset_for_timestamp(thalweg_core::Timestamp(5_000)).unwrap().unwrap().0, base);
+        assert_eq!(log.offset_for_timestamp(thalweg_types::Timestamp(5_000)).unwrap().unwrap().0, base);
     }
 }
 

@@ -4,9 +4,10 @@ use crate::damage::readable;
 use crate::harness::{EPOCH, NOW, flush, open, open_log, plain, small};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::{LeaderEpoch, Offset};
-use thalweg_log::storage::{SimStorage, Storage};
+use thalweg_log::storage::Storage;
 use thalweg_log::{Log, LogConfig, LogManager, LogMode};
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::{LeaderEpoch, Offset};
 
 const RECORDS: i64 = 12;
 const NEXT_EPOCH: LeaderEpoch = LeaderEpoch(EPOCH.0 + 1);

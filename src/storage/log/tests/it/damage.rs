@@ -8,11 +8,12 @@ use std::collections::BTreeSet;
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::batch::{BatchHeader, BatchIter};
-use thalweg_core::compression::Compression;
-use thalweg_core::{BrokerEpoch, LeaderEpoch, Offset};
-use thalweg_log::storage::{OpenMode, SimStorage, Storage};
+use thalweg_log::storage::{OpenMode, Storage};
 use thalweg_log::{Log, LogManager, LogMode, ReadBound, ReadError};
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::batch::{BatchHeader, BatchIter};
+use thalweg_types::compression::Compression;
+use thalweg_types::{BrokerEpoch, LeaderEpoch, Offset};
 
 const DIR: &str = "/data";
 const RECORDS: i64 = 60;

@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::batch::{BatchIter, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::transaction::Outcome;
-use thalweg_core::{LeaderEpoch, Offset, Timestamp, TopicId};
-use thalweg_log::storage::{DiskCopy, OpenMode, SimStorage, Storage};
+use thalweg_log::storage::{OpenMode, Storage};
 use thalweg_log::{Log, LogConfig, LogManager, LogManagerConfig, LogMode, ReadBound};
+use thalweg_sim_disk::{DiskCopy, SimStorage};
+use thalweg_types::batch::{BatchIter, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 const TOPIC_ID: TopicId = TopicId([7; 16]);
 const ROUNDS: i16 = 24;

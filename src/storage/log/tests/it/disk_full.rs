@@ -4,9 +4,10 @@ use crate::harness::{EPOCH, NOW, check_lookups, open, open_log, plain, read_from
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, Timestamp};
-use thalweg_log::storage::{FaultError, OpKind, SimStorage, Storage};
+use thalweg_log::storage::Storage;
 use thalweg_log::{AppendError, Log, LogConfig, LogManager, ReadBound, StorageError};
+use thalweg_sim_disk::{FaultError, OpKind, SimStorage};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 
 const DIR: &str = "/data";
 

@@ -4,9 +4,10 @@ use crate::gated::{Call, GatedStorage, Gates};
 use crate::harness::{EPOCH, NOW, flush, manager_config, open, open_log, plain, small, tp};
 use std::path::Path;
 use std::sync::Arc;
-use thalweg_core::Timestamp;
-use thalweg_log::storage::{FaultError, OpKind, SimStorage, Storage};
+use thalweg_log::storage::Storage;
 use thalweg_log::{CommitMode, Log, LogManager};
+use thalweg_sim_disk::{FaultError, OpKind, SimStorage};
+use thalweg_types::Timestamp;
 
 const DIR: &str = "/data";
 const SEGMENT: &str = "00000000000000000000.log";

@@ -6,11 +6,12 @@ use crate::damage::{readable, repair};
 use crate::harness::{EPOCH, NOW, batch_of, flush, open, plain, read_from, small, stored, tp};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::batch::{ProducerStamp, TimestampType};
-use thalweg_core::compression::Compression;
-use thalweg_core::{LeaderEpoch, Offset, TopicId};
-use thalweg_log::storage::{OpenMode, SimStorage, Storage};
+use thalweg_log::storage::{OpenMode, Storage};
 use thalweg_log::{Log, LogConfig, LogManager, LogMode, ReadBound, ReadError};
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::batch::{ProducerStamp, TimestampType};
+use thalweg_types::compression::Compression;
+use thalweg_types::{LeaderEpoch, Offset, TopicId};
 
 const DIR: &str = "/data";
 const CHECKPOINT: &str = "/data/first-batch-checkpoint";

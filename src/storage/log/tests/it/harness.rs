@@ -3,14 +3,14 @@
 use bytes::Bytes;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::batch::{BatchBuilder, BatchIter, Limits, ProducerStamp, ValidBatch};
-use thalweg_core::compression::Compression;
-use thalweg_core::{
+use thalweg_log::storage::Storage;
+use thalweg_log::{CommitMode, Log, LogConfig, LogManager, LogManagerConfig, OpenError, ReadBound};
+use thalweg_types::batch::{BatchBuilder, BatchIter, Limits, ProducerStamp, ValidBatch};
+use thalweg_types::compression::Compression;
+use thalweg_types::{
     BrokerId, ClusterId, LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, Timestamp,
     TopicName, TopicPartition,
 };
-use thalweg_log::storage::Storage;
-use thalweg_log::{CommitMode, Log, LogConfig, LogManager, LogManagerConfig, OpenError, ReadBound};
 
 pub const EPOCH: LeaderEpoch = LeaderEpoch(0);
 pub const NOW: Timestamp = Timestamp(1_700_000_000_000);

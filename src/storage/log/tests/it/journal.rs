@@ -6,10 +6,11 @@ use crate::harness::{EPOCH, NOW, manager_config, plain, read_from, small, stored
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::batch::BatchIter;
-use thalweg_core::{Offset, TopicId};
-use thalweg_log::storage::{OpenMode, SimStorage, Storage};
+use thalweg_log::storage::{OpenMode, Storage};
 use thalweg_log::{Log, LogManager, ReadBound};
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::batch::BatchIter;
+use thalweg_types::{Offset, TopicId};
 
 const DIR: &str = "/data";
 const LOGS: usize = 5;

@@ -4,11 +4,12 @@ use crate::derived_files::{folder, open};
 use crate::harness::{NOW, produced, small, stamp};
 use crate::transacted::{Server, committed};
 use std::io::IoSlice;
-use thalweg_core::batch::{BatchIter, BatchRef, empty_batch};
-use thalweg_core::transaction::Outcome;
-use thalweg_core::{ErrorCode, Offset, ProducerId};
-use thalweg_log::storage::{OpenMode, SimStorage, Storage};
+use thalweg_log::storage::{OpenMode, Storage};
 use thalweg_log::{ReadBound, ReadError};
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::batch::{BatchIter, BatchRef, empty_batch};
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{ErrorCode, Offset, ProducerId};
 
 #[test]
 fn the_marker_of_a_later_transaction_does_not_decide_the_open_one() {

@@ -5,9 +5,10 @@ use crate::harness::{
 };
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::{BrokerEpoch, BrokerId, ClusterId, LeaderEpoch, Offset, TopicId};
-use thalweg_log::storage::{FaultError, OpKind, OpenMode, OsStorage, SimStorage, Storage};
+use thalweg_log::storage::{OpenMode, OsStorage, Storage};
 use thalweg_log::{CommitMode, LogConfig, LogManager, OpenError, ReadBound, partition_metadata};
+use thalweg_sim_disk::{FaultError, OpKind, SimStorage};
+use thalweg_types::{BrokerEpoch, BrokerId, ClusterId, LeaderEpoch, Offset, TopicId};
 
 fn sim() -> (SimStorage, Arc<dyn Storage>) {
     let sim = SimStorage::new(5);

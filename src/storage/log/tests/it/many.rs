@@ -5,14 +5,15 @@ use crate::harness::{
 };
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::{BrokerEpoch, Offset, TopicId};
-use thalweg_log::storage::{FaultError, OpKind, OsStorage, SimStorage, Storage};
+use thalweg_log::storage::{OsStorage, Storage};
 use thalweg_log::{CommitMode, LogManager, LogManagerConfig, NewLog, OpenError};
+use thalweg_sim_disk::{FaultError, OpKind, SimStorage};
+use thalweg_types::{BrokerEpoch, Offset, TopicId};
 
 const ID: TopicId = TopicId([7; 16]);
 
 fn wanted(count: i32) -> Vec<NewLog> {
-    let new = |i| NewLog { partition: tp("t", i), topic_id: Some(ID), config: small() };
+    let new = |i| NewLog { partition: tp("t", i), topic_id: Some(ID), config: small(), has_backlog: false };
     (0..count).map(new).collect()
 }
 
@@ -26,7 +27,7 @@ fn many_logs_are_made_stable_by_one_sync() {
     let (sim, storage) = sim(1);
     let manager = open(&storage, Path::new("/data"), &small()).unwrap();
     sim.fail_nth(&[OpKind::SyncData, OpKind::SyncDir], 1, FaultError::Io);
-    for log in manager.get_or_create_many(&wanted(50), NOW) {
+    for log in manager.get_or_create_many(&wanted(50), Vec::new, NOW) {
         let log = log.unwrap();
         assert_eq!((log.log_end_offset(), log.topic_id()), (Offset(0), Some(ID)));
     }
@@ -41,12 +42,12 @@ fn many_logs_are_made_stable_by_one_sync() {
     assert!(manager.logs().iter().all(|log| log.topic_id() == Some(ID)));
     assert_eq!(manager.get(&tp("t", 9)).unwrap().log_end_offset(), Offset(1));
     // Existing logs are opened together with the creation of new ones. A log of another topic is refused.
-    let again = manager.get_or_create_many(&wanted(70), NOW);
+    let again = manager.get_or_create_many(&wanted(70), Vec::new, NOW);
     assert_eq!((again.len(), manager.logs().len()), (70, 70));
     assert_eq!(again[9].as_ref().unwrap().log_end_offset(), Offset(1));
     let mut other = wanted(90);
     other[3].topic_id = Some(TopicId([8; 16]));
-    let answers = manager.get_or_create_many(&other, NOW);
+    let answers = manager.get_or_create_many(&other, Vec::new, NOW);
     assert!(matches!(answers[3], Err(OpenError::OtherTopic { .. })));
     assert_eq!(answers.iter().filter(|answer| answer.is_ok()).count(), 89);
 }
@@ -58,7 +59,7 @@ fn a_power_cut_while_many_logs_are_created_leaves_whole_logs_or_none() {
         let (sim, storage) = sim(cut);
         let manager = open(&storage, Path::new("/data"), &small()).unwrap();
         sim.cut_after_ops(cut);
-        let created = manager.get_or_create_many(&wanted(12), NOW);
+        let created = manager.get_or_create_many(&wanted(12), Vec::new, NOW);
         let done = created.iter().all(Result::is_ok);
         assert_eq!(done, created.iter().any(Result::is_ok), "all or none, cut {cut}");
         drop((created, manager));
@@ -67,7 +68,7 @@ fn a_power_cut_while_many_logs_are_created_leaves_whole_logs_or_none() {
         if done {
             assert_eq!(manager.logs().len(), 12);
         }
-        for log in manager.get_or_create_many(&wanted(12), NOW) {
+        for log in manager.get_or_create_many(&wanted(12), Vec::new, NOW) {
             let log = log.unwrap();
             assert_eq!((log.log_end_offset(), log.topic_id()), (Offset(0), Some(ID)), "cut {cut}");
             log.append_as_leader(&plain(1, 10), EPOCH, NOW).unwrap();
@@ -86,13 +87,13 @@ fn a_failed_sync_of_many_creates_none_and_may_be_repeated() {
         let (sim, storage) = sim(3);
         let manager = open(&storage, Path::new("/data"), &small()).unwrap();
         sim.fail_nth(&[OpKind::SyncBatch], 1, error);
-        assert!(manager.get_or_create_many(&wanted(20), NOW).iter().all(Result::is_err));
+        assert!(manager.get_or_create_many(&wanted(20), Vec::new, NOW).iter().all(Result::is_err));
         assert!(manager.logs().is_empty());
         // The failure of one log does not affect the others.
         sim.fail_nth_on("t-5", &[OpKind::Write], 1, error);
-        let answers = manager.get_or_create_many(&wanted(20), NOW);
+        let answers = manager.get_or_create_many(&wanted(20), Vec::new, NOW);
         assert!(answers.iter().enumerate().all(|(i, answer)| answer.is_ok() == (i != 5)));
-        assert!(manager.get_or_create_many(&wanted(20), NOW).iter().all(Result::is_ok));
+        assert!(manager.get_or_create_many(&wanted(20), Vec::new, NOW).iter().all(Result::is_ok));
     }
 }
 
@@ -101,7 +102,7 @@ fn new_logs_spread_over_the_directories() {
     let (_, storage) = sim(4);
     let dirs: Vec<PathBuf> = ["/a", "/b", "/c"].map(PathBuf::from).to_vec();
     let manager = LogManager::open(storage, manager_config(&dirs), NOW, &|_| small()).unwrap();
-    manager.get_or_create_many(&wanted(60), NOW);
+    manager.get_or_create_many(&wanted(60), Vec::new, NOW);
     assert_eq!(manager.dir_states().iter().map(|dir| dir.logs).collect::<Vec<_>>(), [20, 20, 20]);
 }
 
@@ -109,7 +110,7 @@ fn new_logs_spread_over_the_directories() {
 fn many_logs_are_deleted_with_one_sync_and_stay_deleted() {
     let (sim, storage) = sim(5);
     let manager = open(&storage, Path::new("/data"), &small()).unwrap();
-    manager.get_or_create_many(&wanted(40), NOW);
+    manager.get_or_create_many(&wanted(40), Vec::new, NOW);
     let names: Vec<_> = (0..50).map(|i| tp("t", i)).collect();
     let before = sim.op_count();
     let answers = manager.delete_many(&names);
@@ -128,7 +129,7 @@ fn thousands_of_logs_hold_no_file_open_until_they_are_used() {
     let manager = open(&storage, dir.path(), &small()).unwrap();
     let open_files = || std::fs::read_dir("/dev/fd").unwrap().count();
     let before = open_files();
-    assert!(manager.get_or_create_many(&wanted(500), NOW).iter().all(Result::is_ok));
+    assert!(manager.get_or_create_many(&wanted(500), Vec::new, NOW).iter().all(Result::is_ok));
     assert!(open_files() < before + 400);
     let log = manager.get(&tp("t", 499)).unwrap();
     log.append_as_leader(&plain(1, 10), EPOCH, NOW).unwrap();
@@ -192,7 +193,7 @@ fn close_and_open_tiny_logs(storage: OsStorage, has_batches: bool) {
         LogManagerConfig { commit_mode: CommitMode::Threads, ..manager_config(&[folder.path().to_owned()]) };
     for round in 0..3 {
         let manager = LogManager::open(Arc::clone(&storage), config.clone(), NOW, &|_| small()).unwrap();
-        for log in manager.get_or_create_many(&wanted(LOGS), NOW) {
+        for log in manager.get_or_create_many(&wanted(LOGS), Vec::new, NOW) {
             let log = log.unwrap();
             assert!(!log.recovery_report().recovered);
             // The batches of the earlier rounds are duplicates.

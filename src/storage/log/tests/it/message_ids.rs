@@ -2,14 +2,17 @@
 
 use crate::compacted::{PLENTY, clean, compact, rows};
 use crate::harness::{EPOCH, NOW, flush, manager_config, read_from, small, stamp, tp};
+use crate::transacted::marker;
 use std::sync::Arc;
-use thalweg_core::batch::{BatchBuilder, BatchIter, Header, Limits, ProducerStamp, ValidBatch};
-use thalweg_core::compression::Compression;
-use thalweg_core::message_id::{ID_HEADER, Repeat};
-use thalweg_core::{LeaderEpoch, Offset};
 use thalweg_log::producer_state::SequenceRules;
-use thalweg_log::storage::{FaultError, OpKind, SimStorage, Storage};
+use thalweg_log::storage::Storage;
 use thalweg_log::{AppendError, IdError, Log, LogConfig, LogManager, LogMode, ReadBound, StoredId};
+use thalweg_sim_disk::{FaultError, OpKind, SimStorage};
+use thalweg_types::batch::{BatchBuilder, BatchIter, Header, Limits, ProducerStamp, ValidBatch};
+use thalweg_types::compression::Compression;
+use thalweg_types::message_id::{ID_HEADER, Repeat};
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{LeaderEpoch, Offset};
 
 const HOUR: i64 = 3_600_000;
 
@@ -251,7 +254,12 @@ fn a_failed_retry_keeps_the_files_of_ids_that_were_written() {
     let end = Offset(10_000);
     log.begin_epoch(epoch, LogMode::Following).unwrap();
     log.truncate_fully_and_start_at(end, epoch).unwrap();
-    let id = |offset: i64| StoredId { id: offset.to_be_bytes().into(), offset: Offset(offset), stored: NOW };
+    let id = |offset: i64| StoredId {
+        id: offset.to_be_bytes().into(),
+        offset: Offset(offset),
+        stored: NOW,
+        fingerprint: None,
+    };
     let all: Vec<StoredId> = (0..end.get()).map(id).collect();
     log.restore_deleted_ids(all[..100].to_vec(), epoch).unwrap();
 
@@ -312,4 +320,19 @@ fn a_repair_adds_the_ids_of_another_replica_to_the_saved_ones() {
         log.restore_deleted_ids(part.to_vec(), epoch).unwrap();
     }
     assert_eq!(ids_below(&log, Offset(4)), all);
+}
+
+#[test]
+fn markers_above_the_high_watermark_decide_which_ids_are_saved() {
+    let manager = manager(100);
+    let log = leader(&manager, "t", small());
+    for (producer, id) in [(1, "o"), (2, "c"), (3, "a")] {
+        write_as(&log, ProducerStamp { transactional: true, ..stamp(producer, 0, 0) }, id, 0).unwrap();
+    }
+    log.append_marker(&marker(2, 0, Outcome::Commit), EPOCH, NOW).unwrap();
+    log.append_marker(&marker(3, 0, Outcome::Abort), EPOCH, NOW).unwrap();
+    flush(&manager, &log);
+    log.set_high_watermark(Offset(3));
+    log.delete_records(Offset(3)).unwrap();
+    assert_eq!(Vec::from_iter(ids_below(&log, Offset(3)).iter().map(|id| id.offset)), [Offset(1)]);
 }

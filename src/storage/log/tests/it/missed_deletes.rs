@@ -3,10 +3,10 @@
 use crate::compacted::{clean, compact, keyed, keys_and_values, row};
 use crate::harness::{EPOCH, NOW, read_from, tp};
 use crate::transacted::Server;
-use thalweg_core::batch::ProducerStamp;
-use thalweg_core::compression::Compression;
-use thalweg_core::{LeaderEpoch, Offset, Timestamp, TopicId};
 use thalweg_log::{AppendError, LogConfig, ReadBound};
+use thalweg_types::batch::ProducerStamp;
+use thalweg_types::compression::Compression;
+use thalweg_types::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 const RETENTION_MS: i64 = 60_000;
 

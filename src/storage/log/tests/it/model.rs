@@ -2,8 +2,8 @@
 
 use crate::harness::stored;
 use std::collections::HashMap;
-use thalweg_core::batch::ValidBatch;
-use thalweg_core::{LeaderEpoch, Offset};
+use thalweg_types::batch::ValidBatch;
+use thalweg_types::{LeaderEpoch, Offset};
 
 #[derive(Debug, Clone)]
 pub struct ModelBatch {

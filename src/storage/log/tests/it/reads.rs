@@ -6,11 +6,12 @@ use crate::harness::{
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use thalweg_core::batch::{BatchIter, ProducerStamp, TimestampType};
-use thalweg_core::compression::Compression;
-use thalweg_core::{LeaderEpoch, Offset, Timestamp};
-use thalweg_log::storage::{OsStorage, SimStorage, Storage};
+use thalweg_log::storage::{OsStorage, Storage};
 use thalweg_log::{AppendError, LogConfig, ReadBound, ReadError};
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::batch::{BatchIter, ProducerStamp, TimestampType};
+use thalweg_types::compression::Compression;
+use thalweg_types::{LeaderEpoch, Offset, Timestamp};
 
 fn sim() -> Arc<dyn Storage> {
     Arc::new(SimStorage::new(5))

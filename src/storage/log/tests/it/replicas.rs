@@ -7,9 +7,10 @@ use crate::harness::{
 };
 use std::path::Path;
 use std::sync::Arc;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
-use thalweg_log::storage::{FaultError, OpKind, SimStorage, Storage};
+use thalweg_log::storage::Storage;
 use thalweg_log::{AppendError, Log, LogManager, LogMode, ReadBound, ReadError};
+use thalweg_sim_disk::{FaultError, OpKind, SimStorage};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
 
 /// The disk of a broker with one partition.
 struct Replica {

@@ -5,11 +5,12 @@ use crate::compacted::{PLENTY, clean, keyed, row};
 use crate::harness::{EPOCH, NOW, manager_config, plain, small, stored, tp};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::batch::ProducerStamp;
-use thalweg_core::compression::Compression;
-use thalweg_core::{Moment, Offset, Timestamp, TopicId};
-use thalweg_log::storage::{FaultError, OpKind, OpenMode, SimStorage, Storage};
+use thalweg_log::storage::{OpenMode, Storage};
 use thalweg_log::{Log, LogConfig, LogManager, ReadBound};
+use thalweg_sim_disk::{FaultError, OpKind, SimStorage};
+use thalweg_types::batch::ProducerStamp;
+use thalweg_types::compression::Compression;
+use thalweg_types::{Moment, Offset, Timestamp, TopicId};
 
 const HOUR: i64 = 3_600_000;
 const DAY: i64 = 24 * HOUR;

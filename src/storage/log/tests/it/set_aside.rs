@@ -3,9 +3,10 @@
 use crate::harness::{EPOCH, NOW, manager_config, open, plain, records_of, small, tp};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use thalweg_core::{BrokerId, LeaderEpoch, MetadataVersion, Offset, TopicId};
-use thalweg_log::storage::{FaultError, OpKind, OpenMode, SimStorage, Storage};
+use thalweg_log::storage::{OpenMode, Storage};
 use thalweg_log::{KnownTopic, LogManager, LogMode, SET_ASIDE_NOTE, SetAside};
+use thalweg_sim_disk::{FaultError, OpKind, SimStorage};
+use thalweg_types::{BrokerId, LeaderEpoch, MetadataVersion, Offset, TopicId};
 
 pub const DIR: &str = "/data";
 pub const ID: TopicId = TopicId([1; 16]);

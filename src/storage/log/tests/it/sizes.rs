@@ -3,9 +3,9 @@
 use crate::harness::{EPOCH, NOW, manager_config, plain, small, tp};
 use std::path::PathBuf;
 use std::sync::Arc;
-use thalweg_core::Offset;
 use thalweg_log::LogManager;
-use thalweg_log::storage::SimStorage;
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::Offset;
 
 #[test]
 fn the_estimated_size_from_any_offset_is_exact_for_records_of_equal_size() {

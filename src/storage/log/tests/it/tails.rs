@@ -4,9 +4,10 @@ use crate::harness::{NOW, open, open_log, plain, read_from};
 use proptest::prelude::*;
 use std::path::Path;
 use std::sync::Arc;
-use thalweg_core::{LeaderEpoch, Offset};
-use thalweg_log::storage::{SimStorage, Storage};
+use thalweg_log::storage::Storage;
 use thalweg_log::{Log, LogConfig, LogManager, LogMode, ReadBound, TailReader};
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::{LeaderEpoch, Offset};
 
 fn config() -> LogConfig {
     LogConfig {

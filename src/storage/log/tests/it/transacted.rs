@@ -4,12 +4,13 @@ use crate::compacted::{keyed, row};
 use crate::harness::{EPOCH, NOW, flush, open, open_log, plain, produced, read_from, stamp};
 use std::path::Path;
 use std::sync::Arc;
-use thalweg_core::batch::{BatchIter, ProducerStamp, ValidBatch};
-use thalweg_core::compression::Compression;
-use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
-use thalweg_log::storage::{OpenMode, SimStorage, Storage};
+use thalweg_log::storage::{OpenMode, Storage};
 use thalweg_log::{AppendError, Appended, Log, LogConfig, LogManager, ReadBound};
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::batch::{BatchIter, ProducerStamp, ValidBatch};
+use thalweg_types::compression::Compression;
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
 pub const DIR: &str = "/data";
 

@@ -7,11 +7,11 @@ use crate::transacted::{Server, committed, marker};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use thalweg_core::batch::{BatchIter, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::transaction::Outcome;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 use thalweg_log::{Log, LogConfig, LogMode, ReadBound};
+use thalweg_types::batch::{BatchIter, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 const HOUR: i64 = 3_600_000;
 const PRODUCERS: u8 = 4;

@@ -6,12 +6,13 @@ use crate::harness::{EPOCH, NOW, open, open_log, plain, read_from, small, stamp}
 use crate::transacted::*;
 use std::path::Path;
 use std::sync::Arc;
-use thalweg_core::batch::{BatchIter, ProducerStamp};
-use thalweg_core::compression::Compression;
-use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
-use thalweg_log::storage::{FaultError, OpKind, SimStorage, Storage};
+use thalweg_log::storage::Storage;
 use thalweg_log::{AppendError, Log, LogConfig, LogMode, ReadBound};
+use thalweg_sim_disk::{FaultError, OpKind, SimStorage};
+use thalweg_types::batch::{BatchIter, ProducerStamp};
+use thalweg_types::compression::Compression;
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 const DAY: i64 = 86_400_000;
 
@@ -476,7 +477,7 @@ fn retention_deletes_the_start_of_open_transactions_and_their_ends_still_count()
             let now = if sequence < 40 { NOW } else { later };
             for id in [1, 2] {
                 let appended = server.log.append_as_leader(&in_transaction(id, 0, sequence, 1), epoch, now);
-                kept.extend(Some(appended.unwrap().base_offset.get()).filter(|_| id == 2));
+                kept.extend((id == 2).then_some(appended.unwrap().base_offset.get()));
             }
         }
         server.commit();

@@ -4,9 +4,10 @@ use crate::harness::{EPOCH, NOW, manager_config, open, plain, records_of, small,
 use crate::set_aside::{DIR, ID, filled, folders, known};
 use std::path::Path;
 use std::sync::Arc;
-use thalweg_core::{Offset, PartitionId, TopicId};
-use thalweg_log::storage::{SimStorage, Storage};
+use thalweg_log::storage::Storage;
 use thalweg_log::{LogManager, LogToKeep, NewLog};
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::{Offset, PartitionId, TopicId};
 
 fn start(seed: u64) -> (SimStorage, Arc<dyn Storage>, LogManager) {
     let sim = SimStorage::new(seed);
@@ -26,7 +27,8 @@ fn a_power_cut_at_any_step_of_a_deletion_and_an_undelete_changes_no_record() {
         sim.cut_after_ops(ops);
         keep(&manager);
         manager.get_or_create_many(
-            &[NewLog { partition: tp("t", 0), topic_id: Some(ID), config: small() }],
+            &[NewLog { partition: tp("t", 0), topic_id: Some(ID), config: small(), has_backlog: false }],
+            Vec::new,
             NOW,
         );
         let was_cut = sim.is_off();

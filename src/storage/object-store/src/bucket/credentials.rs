@@ -5,12 +5,8 @@
 
 use super::settings::{Environment, Settings};
 use super::{Cloud, SettingError};
-use serde_json::{Map, Value};
 use std::fs;
 use std::path::Path;
-
-/// The settings with the path of a file with Google's credentials.
-pub(super) const GOOGLE_KEY_FILES: [&str; 2] = ["google_service_account", "google_application_credentials"];
 
 /// The kinds of credentials of one cloud.
 struct Kinds {
@@ -100,8 +96,7 @@ pub(super) fn check(
         if let Some(variable) = first_set(kinds.unsupported) {
             tracing::warn!(variable, "this kind of credential is not supported; the other one is used");
         }
-        check_token_file(settings)?;
-        return check_google_key(settings);
+        return check_token_file(settings);
     }
     let advice = format!("set {}, or unset it to use the identity of the machine", kinds.advice);
     if let Some(name) = first_set(kinds.unsupported) {
@@ -128,26 +123,4 @@ fn check_token_file(settings: &Settings) -> Result<(), SettingError> {
         return Err(SettingError(message.to_owned()));
     }
     Ok(())
-}
-
-/// Checks the type of Google's credentials, if there are any.
-fn check_google_key(settings: &Settings) -> Result<(), SettingError> {
-    let file = GOOGLE_KEY_FILES.iter().find_map(|key| settings.get(key));
-    let json = match (settings.get("google_service_account_key"), file) {
-        (Some(json), _) => json.to_owned(),
-        (None, Some(path)) => fs::read_to_string(path).map_err(|error| {
-            SettingError(format!("cannot read the file with Google's credentials: {error}"))
-        })?,
-        (None, None) => return Ok(()),
-    };
-    // The parser's error could quote the key.
-    let fields = serde_json::from_str::<Map<String, Value>>(&json)
-        .map_err(|_| SettingError("Google's credentials must be a JSON object".to_owned()))?;
-    match fields.get("type").and_then(Value::as_str) {
-        None | Some("service_account" | "authorized_user") => Ok(()),
-        Some(other) => Err(SettingError(format!(
-            "Google's credentials of the type {other} are not supported; use the key of a service account, \
-            or the identity of the pod or the machine"
-        ))),
-    }
 }

@@ -74,10 +74,9 @@ fn domain_of(region: &str) -> &'static str {
 /// Reads the certificates in `AWS_CA_BUNDLE`.
 pub(super) fn private_cas(environment: &Environment) -> Result<Vec<Certificate>, SettingError> {
     let Some(path) = environment.get("AWS_CA_BUNDLE") else { return Ok(Vec::new()) };
-    let pem = std::fs::read(path)
-        .map_err(|error| SettingError(format!("cannot read the file in AWS_CA_BUNDLE: {error}")))?;
-    match Certificate::from_pem_bundle(&pem) {
-        Ok(certificates) if !certificates.is_empty() => Ok(certificates),
-        _ => Err(SettingError("the file in AWS_CA_BUNDLE must have certificates in PEM format".to_owned())),
-    }
+    // An error must not show the variable's value, so it names the variable instead of the path.
+    let name = "the file in AWS_CA_BUNDLE";
+    let bytes = std::fs::read(path).map_err(|error| SettingError(format!("cannot read {name}: {error}")))?;
+    let cas = thalweg_tls::parse_cas(name, &bytes).map_err(|error| SettingError(error.to_string()))?;
+    cas.iter().map(|ca| Ok(Certificate::from_der(ca)?)).collect()
 }

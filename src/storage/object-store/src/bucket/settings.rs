@@ -91,6 +91,10 @@ impl Settings {
         self.0.entry(key.to_owned()).or_insert_with(|| value.to_owned());
     }
 
+    pub fn remove(&mut self, key: &str) {
+        self.0.remove(key);
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }
@@ -126,7 +130,7 @@ fn key_of(cloud: Cloud, name: &str) -> Option<String> {
 fn check_value(key: &str, value: &str) -> Result<(), &'static str> {
     if value.contains(char::REPLACEMENT_CHARACTER) {
         Err("must be UTF-8 text")
-    } else if value.starts_with('{') && super::credentials::GOOGLE_KEY_FILES.contains(&key) {
+    } else if value.starts_with('{') && super::google::KEY_FILES.contains(&key) {
         // The error about a missing file would show the key.
         Err("must be the path of a file; put the JSON itself into GOOGLE_SERVICE_ACCOUNT_KEY")
     } else if value.contains(char::is_control) && !DOCUMENTS.contains(&key) {

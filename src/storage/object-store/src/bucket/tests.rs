@@ -9,6 +9,7 @@ use object_store::client::{
 };
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
+use tempfile::NamedTempFile;
 
 /// Each variable has the form `NAME=VALUE`.
 fn environment(variables: &[&str]) -> Environment {
@@ -66,6 +67,49 @@ fn an_unsupported_type_of_googles_credentials_is_named() {
     let environment = environment(&["GOOGLE_SERVICE_ACCOUNT_KEY={\n\"type\": \"external_account\"}"]);
     let error = client(&"gs://b".parse().unwrap(), &environment).unwrap_err();
     assert!(error.to_string().contains("external_account are not supported"), "{error}");
+}
+
+/// Files with the text in UTF-8, in UTF-8 with a byte-order mark, and in UTF-16 as Windows PowerShell writes it.
+fn files_in_each_encoding(text: &str) -> [NamedTempFile; 3] {
+    let marked = format!("\u{feff}{text}");
+    let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    [text.as_bytes(), marked.as_bytes(), &utf16].map(|bytes| {
+        let file = NamedTempFile::new().unwrap();
+        std::fs::write(&file, bytes).unwrap();
+        file
+    })
+}
+
+#[test]
+fn a_ca_bundle_can_have_a_byte_order_mark() {
+    let certificate = || rcgen::generate_simple_self_signed(["store".to_owned()]).unwrap().cert.pem();
+    for file in files_in_each_encoding(&(certificate() + &certificate())) {
+        let environment = environment(&[&format!("AWS_CA_BUNDLE={}", file.path().display())]);
+        assert_eq!(s3::private_cas(&environment).unwrap().len(), 2);
+        client(&"s3://b".parse().unwrap(), &environment).unwrap();
+    }
+}
+
+#[test]
+fn googles_key_file_can_have_a_byte_order_mark() {
+    let key = r#"{"type": "service_account", "private_key": "", "private_key_id": "", "client_email": "",
+        "disable_oauth": true}"#;
+    for file in files_in_each_encoding(key) {
+        for name in ["GOOGLE_SERVICE_ACCOUNT", "GOOGLE_APPLICATION_CREDENTIALS"] {
+            let variable = format!("{name}={}", file.path().display());
+            assert_eq!(setting("gs://b", &[&variable], "google_service_account_key").unwrap(), key);
+            client(&"gs://b".parse().unwrap(), &environment(&[&variable])).unwrap();
+        }
+    }
+}
+
+#[test]
+fn the_login_of_a_user_of_google_is_read_from_its_file() {
+    let login = r#"{"type": "authorized_user", "client_id": "", "client_secret": "", "refresh_token": ""}"#;
+    let file = NamedTempFile::new().unwrap();
+    std::fs::write(&file, login).unwrap();
+    let variable = format!("GOOGLE_APPLICATION_CREDENTIALS={}", file.path().display());
+    client(&"gs://b".parse().unwrap(), &environment(&[&variable])).unwrap();
 }
 
 #[test]

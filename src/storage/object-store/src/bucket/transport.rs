@@ -12,7 +12,7 @@ use object_store::{Certificate, ClientOptions, RetryConfig};
 use reqwest::{Method, StatusCode};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::time::Duration;
-use thalweg_core::backoff::Backoff;
+use thalweg_types::backoff::Backoff;
 use tokio::time::Instant;
 
 /// The maximum number of retries by `object_store`.

@@ -1,13 +1,13 @@
 //! [`Coverage`]: compares the ends in checkpoints with the records in the store.
 
-use super::Source;
+use super::SourceTopic;
 use crate::checkpoint::{Checkpoint, CheckpointTopic, Series};
 use crate::{Folder, Listing, Manifest, TierError, TierReader};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectStore;
 use std::collections::BTreeMap;
-use thalweg_core::{LeaderEpoch, Offset, PartitionId, TopicId, TopicName};
 use thalweg_log::leader_epoch::LeaderEpochs;
+use thalweg_types::{LeaderEpoch, Offset, PartitionId, TopicId, TopicName};
 
 /// How many partitions are looked up at the same time.
 const PARALLEL_PARTITIONS: usize = 16;
@@ -52,7 +52,7 @@ impl<'a> Coverage<'a> {
         store: &'a dyn ObjectStore,
         reader: &'a TierReader,
         owner: &'a str,
-        sources: &[Source<'_>],
+        sources: &[SourceTopic<'_>],
     ) -> Coverage<'a> {
         let mut partitions = BTreeMap::new();
         for source in sources {

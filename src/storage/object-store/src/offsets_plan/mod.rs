@@ -1,4 +1,4 @@
-//! Chooses the offsets at which the groups of restored topics continue (ADR 55).
+//! Chooses the offsets at which the groups of restored topics continue (design/tiering.md).
 //!
 //! Each group gets its offsets from the newest [`Checkpoint`] that the store covers in all topics, because
 //! any topic can hold the group's output.
@@ -15,11 +15,11 @@ use coverage::Coverage;
 use object_store::ObjectStore;
 use search::Search;
 use std::collections::{BTreeMap, BTreeSet};
-use thalweg_core::{Timestamp, TopicId, TopicName};
+use thalweg_types::{Timestamp, TopicId, TopicName};
 
 /// A topic whose groups are restored.
 #[derive(Debug, Clone, Copy)]
-pub struct Source<'a> {
+pub struct SourceTopic<'a> {
     /// Its id in the cluster that has saved it.
     pub id: TopicId,
     /// Its description.
@@ -39,7 +39,7 @@ pub struct Choice {
 
 /// The result of [`plan`].
 #[derive(Debug, Clone, Default)]
-pub struct Plan {
+pub struct OffsetsPlan {
     /// The offsets of each source, in the same order.
     pub topics: Vec<TopicOffsets>,
     /// The topics whose last records the store lacks, so that groups get earlier offsets.
@@ -77,12 +77,12 @@ pub async fn plan(
     store: &dyn ObjectStore,
     reader: &TierReader,
     owner: &str,
-    sources: &[Source<'_>],
+    sources: &[SourceTopic<'_>],
     choice: Choice,
-) -> Result<Plan, TierError> {
+) -> Result<OffsetsPlan, TierError> {
     let mut searches = Vec::from_iter(sources.iter().map(|source| Search::new(*source, choice)));
     let mut coverage = Coverage::new(store, reader, owner, sources);
-    let mut plan = Plan::default();
+    let mut plan = OffsetsPlan::default();
     let ids = kept_checkpoints(store, owner).await?;
     for (age, id) in ids.into_iter().enumerate() {
         if searches.iter().all(Search::is_done) {

@@ -1,15 +1,15 @@
 //! [`Search`]: collects the offsets of one topic's groups from checkpoints. It has no I/O.
 
 use super::coverage::StoredRecords;
-use super::{Choice, PlannedGroup, Source, TopicOffsets};
+use super::{Choice, PlannedGroup, SourceTopic, TopicOffsets};
 use crate::Manifest;
 use crate::topics::{SavedGroups, SavedOffset};
 use std::collections::BTreeMap;
-use thalweg_core::{LeaderEpoch, Timestamp, TopicId};
+use thalweg_types::{LeaderEpoch, Timestamp, TopicId};
 
 /// The search for one topic. It gets the checkpoints with the topic, the newest first.
 pub(super) struct Search<'a> {
-    source: Source<'a>,
+    source: SourceTopic<'a>,
     choice: Choice,
     has_checkpoint: bool,
     /// Whether the description is older than the newest checkpoint.
@@ -25,7 +25,7 @@ pub(super) struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    pub fn new(source: Source<'a>, choice: Choice) -> Search<'a> {
+    pub fn new(source: SourceTopic<'a>, choice: Choice) -> Search<'a> {
         Search {
             source,
             choice,

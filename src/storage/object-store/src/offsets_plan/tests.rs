@@ -8,8 +8,8 @@ use crate::{Folder, ManifestId, Segment, SegmentId};
 use object_store::ObjectStoreExt;
 use object_store::memory::InMemory;
 use std::sync::Arc;
-use thalweg_core::{LeaderEpoch, MetadataVersion, Offset, PartitionId};
 use thalweg_log::leader_epoch::EpochStart;
+use thalweg_types::{LeaderEpoch, MetadataVersion, Offset, PartitionId};
 
 const OWNER: &str = "old";
 const INPUT: TopicId = TopicId([1; 16]);
@@ -102,9 +102,9 @@ impl Bucket {
         bucket
     }
 
-    async fn plan(&self, choice: Choice) -> Plan {
+    async fn plan(&self, choice: Choice) -> OffsetsPlan {
         let reader = TierReader::new(self.store.clone(), 256 << 20);
-        let source = Source { id: INPUT, saved: &self.saved, manifests: &self.input };
+        let source = SourceTopic { id: INPUT, saved: &self.saved, manifests: &self.input };
         plan(&*self.store, &reader, OWNER, &[source], choice).await.unwrap()
     }
 

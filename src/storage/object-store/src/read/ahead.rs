@@ -6,7 +6,7 @@ use crate::bundle::Index;
 use crate::cache::Key;
 use crate::{Manifest, Segment};
 use std::ops::Range;
-use thalweg_core::Offset;
+use thalweg_types::Offset;
 
 /// No download begins further ahead of its reader than this.
 const MAX_WINDOW_BYTES: usize = 64 << 20;

@@ -9,7 +9,7 @@ use crate::{Segment, SegmentId, TierError};
 use bytes::Bytes;
 use object_store::ObjectStore;
 use std::sync::Arc;
-use thalweg_core::Offset;
+use thalweg_types::Offset;
 
 /// Indexes, block tables and aborted transactions. They have their own memory, so that records do not evict
 /// the index that leads to them.

@@ -5,7 +5,7 @@ use crate::cache::READER_TIMEOUT;
 use std::collections::HashMap;
 use std::ops::Range;
 use std::time::Duration;
-use thalweg_core::Offset;
+use thalweg_types::Offset;
 use tokio::time::Instant;
 
 /// The most runs that are remembered for one partition.

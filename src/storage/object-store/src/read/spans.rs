@@ -5,7 +5,7 @@ use crate::blocks::BlockTable;
 use crate::bundle::{Chunk, Index};
 use crate::cache::{Cache, Key};
 use crate::encoding::Extent;
-use thalweg_core::Offset;
+use thalweg_types::Offset;
 
 /// Consecutive blocks of one chunk. The order of the fields sorts a segment's spans by their offsets.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,9 +4,9 @@ use crate::harness::*;
 use bytes::{Buf, BufMut};
 use std::ops::Range;
 use std::time::Duration;
-use thalweg_core::{Offset, Timestamp, crc32c};
 use thalweg_log::ReadBound;
-use thalweg_tier::*;
+use thalweg_object_store::*;
+use thalweg_types::{Offset, Timestamp, crc32c};
 
 const RECORD_BYTES: usize = 16_000;
 /// The records of a partition. They fill two chunks.

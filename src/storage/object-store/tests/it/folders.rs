@@ -4,8 +4,8 @@ use futures_util::StreamExt;
 use std::fs::{self, File};
 use std::path::Path;
 use std::time::SystemTime;
-use thalweg_core::TopicId;
-use thalweg_tier::{Key, StoreLocation, delete, topics};
+use thalweg_object_store::{Key, StoreLocation, delete, topics};
+use thalweg_types::TopicId;
 
 fn create(file: &Path) -> File {
     fs::create_dir_all(file.parent().unwrap()).unwrap();

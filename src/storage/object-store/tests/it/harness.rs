@@ -7,12 +7,12 @@ use object_store::path::Path;
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use thalweg_core::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
-use thalweg_core::compression::Compression;
-use thalweg_core::{BrokerId, ClusterId, LeaderEpoch, Offset, PartitionId, Timestamp, TopicId};
-use thalweg_log::storage::SimStorage;
 use thalweg_log::{CommitMode, Log, LogConfig, LogManager, LogManagerConfig, ReadBound};
-use thalweg_tier::*;
+use thalweg_object_store::*;
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
+use thalweg_types::compression::Compression;
+use thalweg_types::{BrokerId, ClusterId, LeaderEpoch, Offset, PartitionId, Timestamp, TopicId};
 
 pub const EPOCH: LeaderEpoch = LeaderEpoch(0);
 pub const NOW: Timestamp = Timestamp(1_700_000_000_000);

@@ -2,8 +2,8 @@
 
 use crate::harness::*;
 use object_store::path::Path;
-use thalweg_core::{Offset, Timestamp, crc32c};
-use thalweg_tier::*;
+use thalweg_object_store::*;
+use thalweg_types::{Offset, Timestamp, crc32c};
 
 async fn load(partition: &Partition, owner: &str, manifest: &Manifest) -> Result<Manifest, TierError> {
     Manifest::load(&partition.store, folder(owner), manifest.id().unwrap()).await
@@ -87,7 +87,7 @@ async fn objects_of_later_manifests_and_leaders_are_never_unused() {
     let overlapping = partition.upload(3, 8).await.unwrap();
     assert!(partition.unused(&second).await.contains(&overlapping.id.log_key()));
     let listing = Listing::of(&partition.store, folder("a")).await.unwrap();
-    assert_eq!(listing.unused(&second, thalweg_core::LeaderEpoch(-1), second.end()), []);
+    assert_eq!(listing.unused(&second, thalweg_types::LeaderEpoch(-1), second.end()), []);
 }
 
 /// redpanda#29831
@@ -138,7 +138,7 @@ async fn the_stored_bytes_stay_the_same() {
         )]
         .into(),
     };
-    saved.store(&partition.store, "a", thalweg_core::TopicId([1; 16])).await.unwrap();
+    saved.store(&partition.store, "a", thalweg_types::TopicId([1; 16])).await.unwrap();
     let mut found = Vec::new();
     for key in partition.keys().await {
         let bytes = partition.get(&key).await;

@@ -4,11 +4,11 @@ use crate::harness::*;
 use futures_util::future::join_all;
 use proptest::prelude::*;
 use std::time::Duration;
-use thalweg_core::batch::ProducerStamp;
-use thalweg_core::transaction::{EndMarker, Outcome};
-use thalweg_core::{Offset, ProducerEpoch, ProducerId, Retriable, Sequence, Timestamp};
 use thalweg_log::ReadBound;
-use thalweg_tier::*;
+use thalweg_object_store::*;
+use thalweg_types::batch::ProducerStamp;
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{Offset, ProducerEpoch, ProducerId, Retriable, Sequence, Timestamp};
 use tokio::time::{Instant, timeout};
 
 /// Writes plain batches and the transactions of three producers. Returns the offsets at which batches end.
@@ -65,7 +65,7 @@ async fn compare_with_the_log(partition: &Partition, manifest: &Manifest, max_by
             (&local.data, local.next_offset, local.last_epoch)
         );
         // The log looks for aborted transactions only if one of the batches belongs to a transaction.
-        let batches = thalweg_core::batch::BatchIter::new(&read.data);
+        let batches = thalweg_types::batch::BatchIter::new(&read.data);
         if batches.flatten().any(|batch| batch.header.attributes.is_transactional()) {
             assert_eq!(read.aborted, local.aborted);
         }

@@ -3,11 +3,11 @@
 use crate::harness::*;
 use std::future::ready;
 use std::time::Duration;
-use thalweg_core::batch::{ProducerStamp, empty_batch};
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Retriable, Sequence};
 use thalweg_log::leader_epoch::EpochStart;
 use thalweg_log::{LogRead, ReadBound};
-use thalweg_tier::*;
+use thalweg_object_store::*;
+use thalweg_types::batch::{ProducerStamp, empty_batch};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Retriable, Sequence};
 
 /// KAFKA-17062
 #[tokio::test(start_paused = true)]
@@ -79,8 +79,9 @@ async fn a_reader_passes_the_gaps_of_a_log_that_was_compacted() {
         ready(read.map(|read| LogRead { data: batch.to_vec().into(), ..read }))
     };
     let mut manifest = Manifest::new(folder("a"), Offset(0));
-    let ends =
-        stored.iter().map(|(_, batch)| thalweg_core::batch::BatchHeader::parse(batch).unwrap().next_offset());
+    let ends = stored
+        .iter()
+        .map(|(_, batch)| thalweg_types::batch::BatchHeader::parse(batch).unwrap().next_offset());
     for end in [Offset(10), Offset(20), ends.max().unwrap()] {
         let id = partition.id(manifest.end().get());
         manifest

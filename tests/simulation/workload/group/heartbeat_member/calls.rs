@@ -7,12 +7,10 @@ use crate::workload::api::{deadline, error_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use thalweg_client::proto;
-use thalweg_core::group::MemberEpoch;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::member::{Answer, Outgoing};
-use thalweg_core::metadata::command::Refusal;
-use thalweg_core::{ErrorCode, PartitionId, TopicId};
 use thalweg_proto::ApiError;
+use thalweg_types::group::MemberEpoch;
+use thalweg_types::group::member::{Answer, Outgoing};
+use thalweg_types::{ErrorCode, PartitionId, Refusal, TopicId, TopicIdPartition};
 use tokio::time::sleep;
 
 /// The result of a call.
@@ -33,7 +31,7 @@ impl Member<'_> {
     pub(super) fn send(&mut self, beat: Outgoing) {
         let (joins, counts) = (beat.epoch == MemberEpoch::JOIN, beat.epoch <= MemberEpoch::JOIN);
         let counts = counts || beat.subscription.is_some();
-        let topics = |partitions: thalweg_core::group::state::Partitions| {
+        let topics = |partitions: thalweg_types::group::Partitions| {
             let mut topics: BTreeMap<TopicId, Vec<i32>> = BTreeMap::new();
             for at in partitions {
                 topics.entry(at.topic).or_default().push(at.partition.get());
@@ -61,6 +59,7 @@ impl Member<'_> {
             heard_step: beat.heard,
             join_life: counts.then_some(self.life),
             join_attempt: counts.then_some(beat.number),
+            applies_filter: false,
         };
         let mut service = self.slot.api.service();
         self.calls.spawn_local(async move {

@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::shard::tests::Rig;
-use thalweg_core::queue::{Holder, LockRequest, Planning, Scanned, Time};
-use thalweg_core::{Timestamp, TopicName};
+use thalweg_queue_rules::{LockRequest, Planning, Scanned, Time};
+use thalweg_types::queue::Holder;
+use thalweg_types::{Timestamp, TopicName};
 
 const PARTITIONS: i32 = 6;
 
@@ -26,7 +27,7 @@ impl Fixture {
         fixture.step(0, None);
         for partition in 0..PARTITIONS {
             assert_eq!(fixture.sent[&partition].max_records, 0, "the first scan downloads nothing");
-            fixture.answer(partition, Ok(ScanResult::default()));
+            fixture.respond(partition, Ok(ScanResult::default()));
         }
         assert_eq!(fixture.scanning(), [0, 1, 2, 3]);
         fixture
@@ -46,17 +47,17 @@ impl Fixture {
         self.sent.keys().copied().collect()
     }
 
-    fn answer(&mut self, partition: i32, result: Result<ScanResult, String>) {
+    fn respond(&mut self, partition: i32, result: Result<ScanResult, String>) {
         let scan = self.sent.remove(&partition).unwrap();
         self.turns.scanned(scan.at, result.as_ref().ok());
         self.queue.scanned(&scan, result, Time::default());
         self.step(0, None);
     }
 
-    /// Answers the scan of partition 0 with one record of this size.
+    /// Responds to the scan of partition 0 with one record of this size.
     fn list_record(&mut self, record_bytes: u32) {
-        let record = Scanned { offsets: 0..1, key: None, timestamp: Timestamp(0), record_bytes };
-        self.answer(0, Ok(ScanResult { records: vec![record], next: 1, ..ScanResult::default() }));
+        let record = Scanned { offsets: 0..1, key: None, tenant: 0, timestamp: Timestamp(0), record_bytes };
+        self.respond(0, Ok(ScanResult { records: vec![record], next: 1, ..ScanResult::default() }));
     }
 
     fn deliver(&mut self) {
@@ -112,7 +113,7 @@ fn a_partition_whose_records_no_worker_takes_loses_its_turn() {
 #[test]
 fn a_failing_partition_retries_without_a_turn() {
     let mut fixture = Fixture::new();
-    fixture.answer(0, Err("no leader".to_owned()));
+    fixture.respond(0, Err("no leader".to_owned()));
     assert_eq!(fixture.scanning(), [0, 1, 2, 3, 4]);
 }
 

@@ -15,7 +15,6 @@ fn claim(fixture: &mut Fixture) -> bool {
 #[test]
 fn an_unfinished_claim_is_reported_also_after_failovers() {
     let mut fixture = Fixture::new(1);
-    fixture.change_metadata(&features::finalize(fixture.topics.image(), features::REDRIVE_LEVEL));
     let set = [(DEAD_LETTER_TOPIC.to_owned(), "failed".to_owned())].into();
     fixture.ask(call(Step::Configure(v1::ConfigureQueueRequest { set, ..Default::default() }))).unwrap();
     let lock_id = fixture.ask(lock(1)).unwrap().lock_id;

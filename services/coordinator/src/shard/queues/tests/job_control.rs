@@ -1,25 +1,18 @@
 //! Pauses, job timeouts, and the calls that a queue refuses.
 
 use super::*;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::queue::settings::{JOB_TIMEOUT, PAUSED};
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::queue::settings::{JOB_TIMEOUT, PAUSED};
 
 fn set(name: &str, value: &str) -> ShardCall {
     let set = [(name.to_owned(), value.to_owned())].into();
     call(Step::Configure(v1::ConfigureQueueRequest { set, ..Default::default() }))
 }
 
-/// Sets a setting that is refused until the feature level is raised.
-fn upgrade_and_set(fixture: &mut Fixture, name: &str, value: &str) {
-    assert_eq!(fixture.ask(set(name, value)), Err(ErrorCode::IncompatibleFeatureLevel));
-    fixture.change_metadata(&features::finalize(fixture.topics.image(), features::JOB_CONTROL_LEVEL));
-    fixture.ask(set(name, value)).unwrap();
-}
-
 #[test]
 fn resuming_serves_the_calls_that_wait() {
     let mut fixture = Fixture::new(1);
-    upgrade_and_set(&mut fixture, PAUSED, "true");
+    fixture.ask(set(PAUSED, "true")).unwrap();
     let poll = fixture.send(lock(1));
     assert!(fixture.is_waiting(poll));
     fixture.ask(set(PAUSED, "false")).unwrap();
@@ -29,7 +22,7 @@ fn resuming_serves_the_calls_that_wait() {
 #[test]
 fn a_delivery_tells_its_timeout_and_the_lock_that_it_shortens() {
     let mut fixture = Fixture::new(1);
-    upgrade_and_set(&mut fixture, JOB_TIMEOUT, "2s");
+    fixture.ask(set(JOB_TIMEOUT, "2s")).unwrap();
     let reply = fixture.ask(lock(1)).unwrap();
     assert_eq!((reply.job_timeout_ms, reply.lock_ms), (Some(2_000), 3_000));
     let poll = fixture.send(lock(2));

@@ -1,12 +1,10 @@
 //! Handles the answers to the heartbeats of a member.
 
 use super::{Answer, Event, InFlight, Loss, MIN_INTERVAL, Membership, Revoking, Stage};
-use crate::ErrorCode;
-use crate::Retriable;
+use crate::group::Partitions;
 use crate::group::ids::MemberEpoch;
-use crate::group::state::Partitions;
 use crate::group::timeouts::SESSION_TIMEOUTS;
-use crate::metadata::command::Refusal;
+use crate::{ErrorCode, Refusal, Retriable};
 use std::time::Duration;
 
 impl Membership {

@@ -1,10 +1,9 @@
 //! The inputs and outputs of the membership state machine.
 
-use crate::ErrorCode;
 use crate::group::ids::MemberEpoch;
-use crate::group::state::{Partitions, Subscription};
 use crate::group::timeouts::{DEFAULT_REBALANCE_TIMEOUT, DEFAULT_SESSION_TIMEOUT};
-use crate::metadata::command::Refusal;
+use crate::group::{Partitions, Subscription};
+use crate::{ErrorCode, Refusal};
 use std::time::Duration;
 
 /// The timeouts of a member.

@@ -1,9 +1,7 @@
 //! Tests of a single member. The test sends the answers.
 
 use super::*;
-use crate::ErrorCode;
-use crate::group::assignor::TopicIdPartition;
-use crate::{PartitionId, TopicId, TopicName};
+use crate::{ErrorCode, PartitionId, TopicId, TopicIdPartition, TopicName};
 
 const SESSION: Duration = Duration::from_secs(10);
 const REBALANCE: Duration = Duration::from_secs(20);

@@ -8,8 +8,8 @@ use thalweg_cli_common::global::{Global, OutputFormat};
 use thalweg_cli_common::output::{print_json, print_lines};
 use thalweg_cli_common::time::now;
 use thalweg_client::{Admin, ClientError, proto};
-use thalweg_core::ErrorCode;
 use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
 
 const REPEAT: &str = "when the cause is gone, repeat the command; it skips what is done";
 
@@ -90,9 +90,6 @@ fn refusal(topics: &[proto::RestoreStoredTopicResponse]) -> CliError {
 
 fn call_error(error: ClientError) -> CliError {
     let hint = match &error {
-        ClientError::Transport(status) if status.code() == tonic::Code::Unimplemented => {
-            Some("a broker is older than this program; finish the upgrade, or use the broker's own `thalweg`")
-        }
         ClientError::Unreachable { .. } => Some(REPEAT),
         error => error.api_error().and_then(hint),
     };

@@ -16,7 +16,7 @@ impl JsonFiles {
     pub(super) fn find(&mut self, address: &str, from: &Path, includes: &[PathBuf]) -> Option<PathBuf> {
         let own_folder = from.parent()?;
         let folders = Vec::from_iter([own_folder].into_iter().chain(includes.iter().map(PathBuf::as_path)));
-        let path = thalweg_schema::path_of_address(address);
+        let path = thalweg_schema_rules::path_of_address(address);
         if !address.contains(':') && !address.starts_with('/') {
             let mut files = folders.iter().flat_map(|folder| [folder.join(address), folder.join(&path)]);
             let found = files.find(|file| file.is_file());
@@ -47,7 +47,7 @@ impl JsonFiles {
         if !path.is_file() {
             return None;
         }
-        let read = || thalweg_schema::declared_id(&file::read_schema(path).ok()?);
+        let read = || thalweg_schema_rules::declared_id(&file::read_schema(path).ok()?);
         self.ids.entry(path.to_owned()).or_insert_with(read).as_deref()
     }
 
@@ -58,14 +58,14 @@ impl JsonFiles {
             self.ids.insert(file.to_owned(), Some(address.to_owned()));
             return true;
         };
-        let folder = |address| Path::new(&thalweg_schema::path_of_address(address)).with_file_name("");
+        let folder = |address| Path::new(&thalweg_schema_rules::path_of_address(address)).with_file_name("");
         folder(address).ends_with(folder(id))
     }
 }
 
 /// Whether an address is this id. It can lack the host.
 fn names(address: &str, id: &str) -> bool {
-    address == id || address == thalweg_schema::path_of_address(id)
+    address == id || address == thalweg_schema_rules::path_of_address(id)
 }
 
 fn json_files_in(folders: &[&Path]) -> impl Iterator<Item = PathBuf> {

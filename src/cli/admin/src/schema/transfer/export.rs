@@ -13,7 +13,7 @@ use thalweg_cli_common::global::Global;
 use thalweg_cli_common::output::print_json;
 use thalweg_cli_common::permissions;
 use thalweg_client::Admin;
-use thalweg_core::access::{Operation, Resource};
+use thalweg_types::access::{Operation, Resource};
 
 /// The mode in which new versions bring their own ids.
 const IMPORT: &str = "IMPORT";

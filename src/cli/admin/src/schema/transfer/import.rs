@@ -1,18 +1,18 @@
 //! `thalweg schema import`: checks a whole source with dry runs, reserves its ids, and then copies it.
 
 use super::batches::{self, Batch};
-use super::content::{Content, Version, settings_name};
+use super::content::{Content, settings_name};
 use super::rest::Rest;
 use super::selection::{Findings, Selection};
-use super::{Counts, own, unchecked};
-use crate::schema::{Output, file, report_warnings, warn};
+use super::{Counts, own};
+use crate::schema::{Output, file, report_warnings};
 use std::path::Path;
 use thalweg_cli_args::schemas::{ImportArgs, TransferArgs};
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::Global;
 use thalweg_cli_common::hints::schema_error;
-use thalweg_client::{Admin, ClientError, proto};
-use thalweg_core::access::MAX_FREELY_IMPORTED_ID;
+use thalweg_client::{Admin, proto};
+use thalweg_types::access::MAX_FREELY_IMPORTED_ID;
 
 /// The most MiB of a file.
 const FILE_MIB: u64 = 1024;
@@ -26,11 +26,7 @@ pub(in crate::schema) async fn import(global: &Global, admin: &Admin, args: &Imp
     }
     let Selection { versions, settings, mut findings, .. } = selection;
     let target = Target { admin, highest_id: content.highest_id() };
-    let plan = match target.check(batches::split(&versions, &settings), &mut findings).await? {
-        Some(plan) => plan,
-        None if args.dry_run => return Err(old_broker()),
-        None => return import_unchecked(admin, &versions, &settings, findings).await,
-    };
+    let plan = target.check(batches::split(&versions, &settings), &mut findings).await?;
     let (mut lines, mut value) = plan.counts.output(args.dry_run);
     report_warnings(&findings.warnings, &mut value);
     // Records have these ids even if their schemas must wait. But a faulty source must not use up all ids.
@@ -60,28 +56,6 @@ pub(in crate::schema) async fn import(global: &Global, admin: &Admin, args: &Imp
     Ok((lines, value))
 }
 
-/// The import through a broker that cannot check it.
-async fn import_unchecked(
-    admin: &Admin,
-    versions: &[&Version],
-    settings: &[proto::ImportedSettings],
-    mut findings: Findings,
-) -> Output {
-    findings.warnings.push(unchecked::WARNING.to_owned());
-    findings.warnings.iter().for_each(|warning| warn(warning));
-    if !findings.problems.is_empty() {
-        return Err(refusal("nothing was imported", &findings.problems).with_hint(PROBLEMS_HINT));
-    }
-    let (lines, mut value) = unchecked::copy(admin, versions, settings).await?.output(false);
-    value["warnings"] = findings.warnings.into();
-    Ok((lines, value))
-}
-
-fn old_broker() -> CliError {
-    CliError::failed("a broker is older than this program, and cannot check an import")
-        .with_hint("finish the upgrade, or import without --dry-run")
-}
-
 async fn read(global: &Global, args: &TransferArgs) -> Result<Content, CliError> {
     if let Some(other) = Rest::of(global, args)? {
         return other.read().await;
@@ -94,7 +68,7 @@ async fn read(global: &Global, args: &TransferArgs) -> Result<Content, CliError>
 
 /// The result of the dry runs.
 #[derive(Default)]
-struct Plan<'a> {
+struct ImportPlan<'a> {
     /// The batches that change something.
     batches: Vec<Batch<'a>>,
     counts: Counts,
@@ -108,17 +82,17 @@ struct Target<'a> {
 }
 
 impl Target<'_> {
-    /// `None` if the broker is too old for that.
+    /// Makes a dry run of each batch.
     async fn check<'b>(
         &self,
         batches: Vec<Batch<'b>>,
         findings: &mut Findings,
-    ) -> Result<Option<Plan<'b>>, CliError> {
-        let mut plan = Plan::default();
+    ) -> Result<ImportPlan<'b>, CliError> {
+        let mut plan = ImportPlan::default();
         let mut added_bytes = 0;
         let mut free_bytes = 0;
         for batch in batches {
-            let Some(mut response) = self.send(&batch, true).await? else { return Ok(None) };
+            let mut response = self.send(&batch, true).await?;
             // An earlier batch has reported the versions that this one repeats.
             response.versions.drain(..batch.repeated.len().min(response.versions.len()));
             add_findings(findings, &batch, &response);
@@ -136,17 +110,17 @@ impl Target<'_> {
                 format!("the import needs {added_bytes} bytes, and the registry has room for {free_bytes}");
             findings.problems.push(problem);
         }
-        Ok(Some(plan))
+        Ok(plan)
     }
 
     /// Each request reserves the ids, so an empty one does only that.
     async fn reserve_ids(&self) -> Result<(), CliError> {
-        self.send(&Batch::default(), false).await?.map(drop).ok_or_else(old_broker)
+        self.send(&Batch::default(), false).await.map(drop)
     }
 
     async fn copy(&self, batches: &[Batch<'_>]) -> Result<(), CliError> {
         for batch in batches {
-            let response = self.send(batch, false).await?.ok_or_else(old_broker)?;
+            let response = self.send(batch, false).await?;
             let failed = results(&response).filter(|result| !result.problem.is_empty());
             let problems = Vec::from_iter(failed.map(|result| result.problem.clone()));
             if !problems.is_empty() {
@@ -156,16 +130,8 @@ impl Target<'_> {
         Ok(())
     }
 
-    /// `None` if the broker lacks the call.
-    async fn send(
-        &self,
-        batch: &Batch<'_>,
-        dry_run: bool,
-    ) -> Result<Option<proto::ImportSchemasResponse>, CliError> {
-        match self.admin.import_schemas(&batch.to_request(self.highest_id, dry_run)).await {
-            Err(ClientError::Transport(status)) if status.code() == tonic::Code::Unimplemented => Ok(None),
-            response => response.map(Some).map_err(schema_error),
-        }
+    async fn send(&self, batch: &Batch<'_>, dry_run: bool) -> Result<proto::ImportSchemasResponse, CliError> {
+        self.admin.import_schemas(&batch.to_request(self.highest_id, dry_run)).await.map_err(schema_error)
     }
 }
 

@@ -7,9 +7,9 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::hints::schema_error;
 use thalweg_cli_common::permissions;
 use thalweg_client::proto::SubjectMode;
-use thalweg_client::{Admin, ClientError, proto};
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Resource};
+use thalweg_client::{Admin, proto};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Operation, Resource};
 
 /// How many subjects' settings are read at the same time.
 const AT_ONCE: usize = 64;
@@ -48,15 +48,12 @@ pub(super) async fn versions(admin: &Admin) -> Result<Vec<Version>, CliError> {
     }
 }
 
-/// `None` if the caller may not describe the registry, or the broker is too old for that.
+/// `None` if the caller may not describe the registry.
 async fn describe(admin: &Admin) -> Result<Option<proto::DescribeRegistryResponse>, CliError> {
     if !permissions::may(admin, Operation::Describe, Resource::CLUSTER).await? {
         return Ok(None);
     }
-    match admin.describe_registry(&proto::DescribeRegistryRequest {}).await {
-        Err(ClientError::Transport(status)) if status.code() == tonic::Code::Unimplemented => Ok(None),
-        described => described.map(Some).map_err(schema_error),
-    }
+    admin.describe_registry(&proto::DescribeRegistryRequest {}).await.map(Some).map_err(schema_error)
 }
 
 async fn settings(admin: &Admin, subject: String) -> Result<(String, Settings), CliError> {

@@ -46,7 +46,7 @@ impl Rest {
         })?;
         let credential =
             args.registry_credential_file.as_deref().map(|path| file::read(path, 1)).transpose()?;
-        let credential = credential.map(|text| text.trim_start_matches('\u{feff}').trim().to_owned());
+        let credential = credential.map(|text| text.trim().to_owned());
         let has_credential = credential.is_some() || !url.username().is_empty() || url.password().is_some();
         if has_credential
             && url.scheme() == "http"
@@ -60,7 +60,7 @@ impl Rest {
                 .with_hint("use https://, or add --allow-plaintext-credentials if you trust the network"));
         }
         // The client takes the provider of the process. It is no error if that is set already.
-        let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
+        let _ = thalweg_tls::crypto_provider().install_default();
         let cas = match url.scheme() {
             "https" => {
                 thalweg_tls::trusted_cas(args.registry_ca_file.as_deref()).map_err(CliError::failed)?

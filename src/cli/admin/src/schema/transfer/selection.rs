@@ -5,7 +5,7 @@ use serde_json::json;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use thalweg_cli_args::schemas::{self, SubjectFilter};
 use thalweg_client::proto;
-use thalweg_schema::MAX_VERSIONS;
+use thalweg_schema_rules::MAX_VERSIONS;
 
 /// The messages of an import's checks.
 #[derive(Debug, Default)]

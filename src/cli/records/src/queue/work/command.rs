@@ -13,7 +13,7 @@ use std::time::Duration;
 use thalweg_cli_args::queues::WorkArgs;
 use thalweg_cli_common::error::CliError;
 use thalweg_client::{Job, JobError};
-use thalweg_core::queue::MAX_PAUSE;
+use thalweg_types::queue::MAX_PAUSE;
 
 /// The user's command, and the meaning of its exit statuses.
 pub struct JobCommand {

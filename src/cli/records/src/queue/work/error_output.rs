@@ -2,7 +2,7 @@
 
 use std::io::{self, PipeWriter, Write};
 use std::time::Duration;
-use thalweg_core::queue::MAX_REASON_BYTES;
+use thalweg_types::queue::MAX_REASON_BYTES;
 use tokio::sync::watch;
 
 /// How many of the last bytes are kept. Many of them may be white space.

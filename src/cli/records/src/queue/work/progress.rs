@@ -8,7 +8,7 @@ use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::hints::queue_error;
 use thalweg_client::proto::{DescribeQueueResponse, QueuePartition};
 use thalweg_client::{Client, ClientError, WorkerConfig, WorkerNotice};
-use thalweg_core::{ErrorCode, Offset, PartitionId, TopicName, TopicPartition};
+use thalweg_types::{ErrorCode, Offset, PartitionId, TopicName, TopicPartition};
 use tokio::sync::watch;
 
 /// How often to look whether the work is done, or the reader of the output is gone.
@@ -86,6 +86,7 @@ impl Progress {
         if !until_end {
             return Ok(());
         }
+        self.wait_for_replication(Duration::ZERO).await?;
         let queue = self.describe().await.map_err(|error| queue_error(error, &self.config.group))?;
         if let Some(held_back) = self.held_back(&queue).await {
             return Err(held_back.into_error(timeout));
@@ -120,8 +121,26 @@ impl Progress {
         None
     }
 
-    /// Waits until all records of the worker's topics are accepted or dead.
-    pub async fn until_end(&self) -> Result<(), CliError> {
+    /// Waits until the queue can see the records that were written with `acks=1`. Topics and partitions that cannot be
+    /// read are left out, because the queue reports them as its problems.
+    async fn wait_for_replication(&self, limit: Duration) -> Result<(), CliError> {
+        let admin = self.client.admin();
+        for topic in &self.config.topics {
+            let Ok(metadata) = self.client.metadata(topic).await else { continue };
+            for known in &metadata.partitions {
+                if let Err(error) = admin.acknowledged_end(topic, known.partition, limit).await
+                    && error.code() == Some(ErrorCode::OffsetNotAvailable)
+                {
+                    return Err(unread(error));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until all records of the worker's topics are accepted or dead. `timeout` limits the wait for their replication.
+    pub async fn until_end(&self, timeout: Option<Duration>) -> Result<(), CliError> {
+        self.wait_for_replication(timeout.unwrap_or(DEFAULT_WAIT)).await?;
         let mut last_problem = None;
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;

@@ -10,6 +10,8 @@ use tokio::process::Command;
 
 /// The longest key that a command gets, in bytes.
 const MAX_KEY_BYTES: usize = 4 << 10;
+/// The longest baggage that W3C Baggage allows, in bytes.
+const MAX_BAGGAGE_BYTES: usize = 8 << 10;
 /// The most bytes of headers that a command gets, as JSON. Linux does not start a program that has a variable
 /// of 128 KiB.
 const MAX_HEADERS_BYTES: usize = 64 << 10;
@@ -31,6 +33,13 @@ pub fn describe_job(command: &mut Command, job: &Job, key: Option<&[u8]>) {
     }
     if let Some(context) = trace_context(job) {
         command.env("TRACEPARENT", context.traceparent).env("TRACESTATE", context.tracestate);
+    }
+    let baggage = job.record.stored_headers().find(|header| header.key == b"baggage");
+    if let Some(baggage) =
+        baggage.and_then(|header| header.value).filter(|value| value.len() <= MAX_BAGGAGE_BYTES)
+        && let Some(baggage) = text(baggage)
+    {
+        command.env("BAGGAGE", baggage);
     }
     set_headers(command, job);
 }

@@ -12,9 +12,6 @@ use crate::local::acks::acknowledged;
 use crate::peers::failure::interrupted;
 use bytes::Bytes;
 use std::sync::Arc;
-use thalweg_core::ErrorCode;
-use thalweg_core::batch::{BatchError, BatchRef, ValidBatch};
-use thalweg_core::delay::Delay;
 use thalweg_partition::append::{
     Acks, AppendOptions, BatchToAppend, SequenceRules, Write, admit, append_valid,
 };
@@ -22,6 +19,9 @@ use thalweg_partition::errors;
 use thalweg_partition::replicas::{Partition, Role};
 use thalweg_proto::internal::v1::StoreDelayedRequest;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
+use thalweg_types::batch::{BatchError, BatchRef, ValidBatch};
+use thalweg_types::delay::Delay;
 use tokio::time::Instant;
 
 /// A batch whose delayed records are in their shard, and whose other records are in the partition.
@@ -68,6 +68,8 @@ pub async fn append(
 
     let mut stored = None;
     if has_delayed(&batch.as_ref(), max_inflated_bytes).map_err(of_batch)? {
+        let without_unit = first_without_unit(&batch.as_ref(), max_inflated_bytes).map_err(of_batch)?;
+        without_unit.map_or(Ok(()), Err).inspect_err(note_refusal)?;
         stored = store(writes, partition, &role, &batch, admitted, transactional_id)
             .await
             .inspect_err(note_refusal)?;
@@ -99,6 +101,19 @@ fn leading(writes: &Writes, partition: &Partition) -> Result<Arc<Role>, ApiError
 fn has_delayed(batch: &BatchRef<'_>, max_inflated_bytes: usize) -> Result<bool, BatchError> {
     batch.walk_with_permit(&mut Vec::new(), max_inflated_bytes, |records| {
         Ok(records.map_while(Result::ok).any(|record| Delay::is_named(record.headers.iter())))
+    })
+}
+
+/// The error for the first record of the batch whose delay has no unit.
+fn first_without_unit(
+    batch: &BatchRef<'_>,
+    max_inflated_bytes: usize,
+) -> Result<Option<ApiError>, BatchError> {
+    batch.walk_with_permit(&mut Vec::new(), max_inflated_bytes, |records| {
+        Ok(records.map_while(Result::ok).enumerate().find_map(|(index, record)| {
+            let why = Delay::check_unit(record.headers.iter()).err()?;
+            Some(ApiError::of_record(index, &why.to_string()).with_field("delay"))
+        }))
     })
 }
 

@@ -4,19 +4,18 @@ use super::{SplitWrite, append, are_allowed, has_delayed};
 use crate::local::acks::timed_out;
 use crate::produce::admission::{self, Admitted};
 use crate::produce::fence::Writer;
-use crate::produce::records::{self, Encoded, PartitionBatch, Target};
-use crate::produce::request::{ProduceOptions, check_level};
+use crate::produce::records::{self, Encoded, PartitionBatch, PartitionChoice};
+use crate::produce::request::ProduceOptions;
 use crate::produce::transactional::transaction_of;
 use crate::produce::{AppendedRequest, Appender, Part, ValidRequest, Writes, target, topic_settings};
 use futures_util::future::join_all;
-use thalweg_core::batch::BatchIter;
-use thalweg_core::delay::Delay;
-use thalweg_core::message_id::Repeat;
-use thalweg_core::metadata::features::RESCHEDULE_LEVEL;
-use thalweg_core::{Offset, PartitionId, Timestamp};
 use thalweg_partition::append::Write;
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::batch::BatchIter;
+use thalweg_types::delay::Delay;
+use thalweg_types::message_id::Repeat;
+use thalweg_types::{Offset, PartitionId, Timestamp};
 use tokio::time::Instant;
 
 /// Whether a request must be served by [`write()`]. A malformed batch is left to the ordinary append, which
@@ -47,7 +46,6 @@ pub async fn write(
     let ValidRequest { request, validated, trace } = &valid;
     let authorized = admission::authorize_request(writes, &writer, request)?;
     let options = ProduceOptions::of(request)?;
-    check_level(&writes.local.engine, RESCHEDULE_LEVEL, "delay headers outside of Kafka's protocol")?;
     if request.expected_offset.is_some() {
         return Err(ApiError::invalid(
             "expected_offset",
@@ -90,7 +88,7 @@ fn encode(
         (Some(Payload::Records(set)), partition) => {
             records::check(&set.records)?;
             let to = match partition {
-                Some(partition) => Target::Partition(partition),
+                Some(partition) => PartitionChoice::Partition(partition),
                 None => target(engine, &request.topic)?,
             };
             let codec =

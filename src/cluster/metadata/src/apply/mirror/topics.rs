@@ -1,17 +1,18 @@
 //! Commands that create and change the topics of a mirror.
 
 use super::{active, existing, refusal, update_origin};
-use crate::config::Overrides;
-use crate::metadata::apply::{TopicChanges, partitions, put_changes, topics};
-use crate::metadata::command::{AlterTopicConfig, CreatePartitions, CreateTopic, Refusal};
-use crate::metadata::image::{MetadataImage, PartitionImage, TopicImage};
-use crate::metadata::mirror::{
+use crate::apply::{TopicChanges, partitions, put_changes, topics};
+use crate::command::{AlterTopicConfig, CreatePartitions, CreateTopic};
+use crate::image::{MetadataImage, PartitionImage, TopicImage};
+use crate::mirror::{
     COPIED_SETTINGS, MAX_LISTED_ABORTS, MAX_SET_ASIDE, MAX_SOURCE_EPOCH, MAX_WARNINGS, PROMOTION_EPOCH_STEP,
-    Phase, Promotion, REPLACED_BY, TopicChange, TopicMirror,
+    Phase, Promotion, TopicChange, TopicMirror,
 };
-use crate::{ErrorCode, LeaderEpoch, Offset, PartitionEpoch, PartitionId, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use thalweg_types::config::Overrides;
+use thalweg_types::successor::REPLACED_BY;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionEpoch, PartitionId, Refusal, TopicId};
 
 pub(super) fn add(
     image: &mut MetadataImage,
@@ -240,7 +241,7 @@ fn set_phase(image: &mut MetadataImage, topic: &TopicImage, phase: Phase) {
 }
 
 /// The changes that give each partition the leader epoch that `epoch` returns for its index and present epoch.
-pub(in crate::metadata::apply) fn with_epochs(
+pub(in crate::apply) fn with_epochs(
     topic: &TopicImage,
     epoch: impl Fn(PartitionId, LeaderEpoch) -> LeaderEpoch,
 ) -> TopicChanges {
@@ -254,15 +255,12 @@ pub(in crate::metadata::apply) fn with_epochs(
 }
 
 /// Refuses a user's change of a topic that only its source changes, or that was replaced.
-pub(in crate::metadata::apply) fn check_not_read_only(topic: &TopicImage) -> Result<(), Refusal> {
+pub(in crate::apply) fn check_not_read_only(topic: &TopicImage) -> Result<(), Refusal> {
     topic.read_only_reason().map_or(Ok(()), |reason| Err(refusal(reason)))
 }
 
 /// Refuses a user's change of the settings that a topic gets from its source. `after` has the new settings.
-pub(in crate::metadata::apply) fn check_not_copied(
-    topic: &TopicImage,
-    after: &Overrides,
-) -> Result<(), Refusal> {
+pub(in crate::apply) fn check_not_copied(topic: &TopicImage, after: &Overrides) -> Result<(), Refusal> {
     let changes = |key: &&str| topic.overrides.get(*key) != after.get(*key);
     if topic.internal && changes(&REPLACED_BY) {
         return Err(refusal(format!("topic \"{}\" is internal, and cannot be replaced", topic.name)));
@@ -278,7 +276,7 @@ pub(in crate::metadata::apply) fn check_not_copied(
 }
 
 /// Makes an undeleted topic an ordinary one, if its mirror no longer copies anything.
-pub(in crate::metadata::apply) fn release_if_orphaned(image: &MetadataImage, topic: &mut TopicImage) {
+pub(in crate::apply) fn release_if_orphaned(image: &MetadataImage, topic: &mut TopicImage) {
     let Some(origin) = &mut topic.mirror else { return };
     let mirror = image.mirrors().get(&origin.mirror);
     if mirror.is_none_or(|mirror| mirror.is_promoted && origin.phase.is_read_only()) {

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::replication::{ReplicaProgress, may_join_isr};
-use thalweg_core::{BrokerEpoch, BrokerId, Offset};
+use thalweg_types::replication::{ReplicaProgress, may_join_isr};
+use thalweg_types::{BrokerEpoch, BrokerId, Offset};
 use tokio::time::Instant;
 
 /// One follower, as the leader knows it.

@@ -515,3 +515,24 @@ fn a_follower_joins_the_isr_only_when_it_has_stored_the_trim() {
     state.set_stable_log_start(who(2), Some(Offset(7))).unwrap();
     assert_eq!(propose(&mut state, 10, 10, now), Some(vec![1, 2]));
 }
+
+#[test]
+fn a_new_leader_that_cannot_commit_alone_also_requires_the_trim() {
+    let now = Instant::now();
+    let mut state = Setup { min: 2, ..Setup::new(&[1]) }.lead(10, now);
+    state.require_start(Offset(7));
+    state.set_stable_log_start(who(2), Some(Offset(0))).unwrap();
+    state.follow(who(2), at(10, 10), Offset(10), now).unwrap();
+    assert_eq!(propose(&mut state, 7, 10, now), None);
+    state.set_stable_log_start(who(2), Some(Offset(7))).unwrap();
+    assert_eq!(propose(&mut state, 7, 10, now), Some(vec![1, 2]));
+}
+
+#[test]
+fn a_follower_that_reports_no_start_prevents_a_trim_also_outside_of_the_isr() {
+    let now = Instant::now();
+    let mut state = Setup::new(&[1]).lead(0, now);
+    assert_eq!(state.trim_progress(Offset(7)), TrimProgress::Durable);
+    state.follow(who(3), at(2, 2), Offset(10), now).unwrap();
+    assert_eq!(state.trim_progress(Offset(7)), TrimProgress::NotReportedBy(BrokerId(3)));
+}

@@ -2,17 +2,17 @@
 //! start offset.
 
 use super::inbound::Received;
-use super::stream_state::{AppendedBatches, Failure, Repair};
+use super::stream_state::{AppendedBatches, Repair, ReplicaFailure};
 use crate::deleted_ids;
 use crate::repair::other_replicas::OtherReplica;
 use crate::replicas::{LeaderContact, Partition, ReplicaManager};
 use crate::tier::start_at_tier;
 use bytes::Bytes;
 use std::sync::Arc;
-use thalweg_core::batch::{BatchHeader, HEADER_LEN};
-use thalweg_core::{LeaderEpoch, Offset, Timestamp};
 use thalweg_log::{AppendError, Log, ReadError, StorageError};
 use thalweg_runtime::blocking;
+use thalweg_types::batch::{BatchHeader, HEADER_LEN};
+use thalweg_types::{LeaderEpoch, Offset, Timestamp};
 
 /// Applies a message about one partition. Returns what was appended, if the message had batches.
 pub fn apply(
@@ -35,11 +35,12 @@ pub fn apply(
         let appended = append(log, epoch, &received.batches, now, written);
         traced.end(&appended);
         let to = appended?;
-        partition.traffic().followed(bytes);
         let bytes = bytes as u64;
         let high_watermark = Offset(news.high_watermark);
         let needs_this_stream = to < high_watermark && log.is_outdated(now);
-        Some(AppendedBatches { bytes, from, to, high_watermark, needs_this_stream })
+        let took = AppendedBatches { bytes, from, to, high_watermark, needs_this_stream };
+        partition.traffic().followed(bytes, took.backlog());
+        Some(took)
     };
     // Ignore a leader that was replaced meanwhile: the log may have been truncated and written again.
     if partition.following().is_some_and(|role| role.leader_epoch == epoch) {
@@ -51,13 +52,16 @@ pub fn apply(
         }
         // The own high watermark is lower if committed records are missing here.
         let is_in_step = is_current && log.high_watermark().get() == news.high_watermark;
-        deleted_ids::raise_log_start(log, Offset(news.log_start_offset), is_in_step);
+        // The high watermark does not show this: that of a restarted leader can be below the markers.
+        let has_markers = news.markers_end.is_some_and(|end| log.log_end_offset() >= Offset(end));
+        deleted_ids::raise_log_start(log, Offset(news.log_start_offset), has_markers);
         partition.set_in_step(is_in_step.then_some((epoch, contact)));
     }
     Ok(took)
 }
 
-fn append(
+/// Appends the batches of another replica, and returns the log's new end.
+pub(crate) fn append(
     log: &Log,
     epoch: LeaderEpoch,
     batches: &[Bytes],
@@ -104,7 +108,7 @@ pub async fn repair(
     epoch: LeaderEpoch,
     repair: Repair,
     leader: OtherReplica,
-) -> Result<bool, Failure> {
+) -> Result<bool, ReplicaFailure> {
     let log = Arc::clone(partition.log());
     let (before, name) = (log.position(), log.topic_partition());
     let failed = |error: &dyn std::fmt::Display, failure| {
@@ -128,7 +132,7 @@ pub async fn repair(
                 );
             }
             let ids = deleted_ids::fetch(&leader, &partition, at).await;
-            let ids = ids.map_err(|error| failed(&error, Failure::Later))?;
+            let ids = ids.map_err(|error| failed(&error, ReplicaFailure::Later))?;
             let start_over = move || {
                 let log = partition.log();
                 log.with_deleted_ids(ids, epoch, || log.start_after_delivery(at, delivery, epoch))
@@ -138,13 +142,13 @@ pub async fn repair(
         Repair::StartAtTier(end, delivery) => {
             // In its own task, so that it gives back its turn at the store while the stream is not connected.
             match tokio::spawn(start_at_tier(replicas, partition, epoch, end, delivery, Some(leader))).await {
-                Ok(Err(error)) => return Err(failed(&error, Failure::Later)),
+                Ok(Err(error)) => return Err(failed(&error, ReplicaFailure::Later)),
                 started => started.map(|_| Ok(end)),
             }
         }
     };
     // If the work panicked, or the process ends, the log cannot be trusted.
-    let repaired = repaired.map_err(|error| failed(&error, Failure::Final))?;
+    let repaired = repaired.map_err(|error| failed(&error, ReplicaFailure::Final))?;
     repaired.map_err(|error| failed(&error, of_repair(&error)))?;
     let after = log.position();
     Ok((before.log_end, before.log_start, before.last_epoch)
@@ -152,11 +156,11 @@ pub async fn repair(
 }
 
 /// Whether to try again after this error of an append.
-pub fn of_append(error: &AppendError) -> Failure {
+pub fn of_append(error: &AppendError) -> ReplicaFailure {
     match error {
         AppendError::Storage(error) => of_storage(error),
         // Another epoch has begun. An assignment for it will follow.
-        AppendError::Fenced(_) | AppendError::StaleEpoch { .. } => Failure::Final,
+        AppendError::Fenced(_) | AppendError::StaleEpoch { .. } => ReplicaFailure::Final,
         AppendError::Producer(_)
         | AppendError::EndsElsewhere { .. }
         | AppendError::MessageIds(_)
@@ -165,29 +169,29 @@ pub fn of_append(error: &AppendError) -> Failure {
         | AppendError::MissedDeletes
         | AppendError::Batch(_)
         | AppendError::EpochOutOfOrder { .. }
-        | AppendError::OffsetsExhausted => Failure::Later,
+        | AppendError::OffsetsExhausted => ReplicaFailure::Later,
     }
 }
 
 /// Whether to try again after this error of a repair.
-fn of_repair(error: &ReadError) -> Failure {
+fn of_repair(error: &ReadError) -> ReplicaFailure {
     match error {
         ReadError::Storage(error) => of_storage(error),
-        ReadError::Fenced(_) => Failure::Final,
+        ReadError::Fenced(_) => ReplicaFailure::Final,
         ReadError::OffsetOutOfRange { .. } | ReadError::Corrupt { .. } | ReadError::Damaged { .. } => {
-            Failure::Later
+            ReplicaFailure::Later
         }
     }
 }
 
-fn of_storage(error: &StorageError) -> Failure {
+fn of_storage(error: &StorageError) -> ReplicaFailure {
     match error {
         // A full disk may have space again.
-        StorageError::Io { .. } | StorageError::StateFile(_) => Failure::Later,
+        StorageError::Io { .. } | StorageError::StateFile(_) => ReplicaFailure::Later,
         // Nothing is written to this log until a restart (catalogue 12).
         StorageError::DirFailed { .. }
         | StorageError::LogFailed { .. }
         | StorageError::Closed { .. }
-        | StorageError::Deleted { .. } => Failure::Final,
+        | StorageError::Deleted { .. } => ReplicaFailure::Final,
     }
 }

@@ -8,11 +8,10 @@ use crate::bulk_reads::BulkReads;
 use crate::replicas::{Assignment, Partition, ReplicaManager, Target};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use thalweg_client::controllers::ClusterClock;
-use thalweg_client::controllers::MetadataStore;
-use thalweg_core::{BrokerEpoch, BrokerId, ClusterId, LeaderEpoch, TopicPartition};
+use thalweg_controller_client::{ClusterClock, MetadataStore};
 use thalweg_runtime::Shutdown;
 use thalweg_runtime::dial::Dialer;
+use thalweg_types::{BrokerEpoch, BrokerId, ClusterId, LeaderEpoch, TopicPartition};
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 
@@ -87,6 +86,8 @@ pub async fn follow_leaders(seams: FollowerContext, shutdown: Shutdown) -> Resul
     loop {
         let own: Option<BrokerEpoch> = *registrations.borrow_and_update();
         let known = own.filter(|own| metadata.image().broker(me).is_some_and(|broker| broker.epoch == *own));
+        let TaskContext { seams, throttle, .. } = &router.seams;
+        throttle.set_rate(metadata.image().balancer().throttle.rate(seams.config.throttled_rate));
         own_epoch.send_if_modified(|before| std::mem::replace(before, known) != known);
         for (name, assignment) in assignments.take() {
             router.assign(name, assignment);

@@ -8,11 +8,12 @@
 //!   StreamTask: commands, messages, flushes, time ─► StreamState ─► requests, appends, truncations
 //! ```
 //! A partition starts on the main stream to its leader, or on the catch-up stream if a reassignment adds it.
-//! A partition that falls far behind moves to the catch-up stream, whose rate is limited. It moves back when
-//! it is near the end of the log.
+//! A partition that falls far behind moves to the catch-up stream, which copies its backlog at a limited
+//! rate. It moves back when it is near the end of the log.
 
 mod apply;
 mod config;
+mod credit;
 mod inbound;
 mod log_starts;
 mod manager;
@@ -21,5 +22,6 @@ mod stream_state;
 mod stream_task;
 mod throttle;
 
+pub(crate) use apply::append;
 pub use config::FollowerConfig;
 pub use manager::{FollowerContext, follow_leaders};

@@ -1,9 +1,9 @@
 //! Builds the requests that a follower sends.
 
 use std::sync::Arc;
-use thalweg_core::{Offset, PartitionId, TopicId};
 use thalweg_log::LogPosition;
 use thalweg_proto::internal::v1::{FollowPartition, FollowerPosition, ReplicateRequest};
+use thalweg_types::{Offset, PartitionId, TopicId};
 
 /// What is known about a followed partition when a request is built.
 #[derive(Debug, Clone)]

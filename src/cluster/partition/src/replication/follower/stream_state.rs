@@ -13,14 +13,15 @@
 //! waits for this replica.
 
 use super::config::FollowerConfig;
+use super::credit::Credit;
 use super::request::{self, Followed, Reported};
-use super::throttle::{PIECE_BYTES, Throttle};
+use super::throttle::Throttle;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
-use thalweg_core::backoff::doubled;
-use thalweg_core::{LeaderEpoch, Offset};
 use thalweg_log::producer_state::DeletedDelivery;
 use thalweg_proto::internal::v1::ReplicateRequest;
+use thalweg_types::backoff::doubled;
+use thalweg_types::{LeaderEpoch, Offset};
 use tokio::time::Instant;
 
 /// The most partitions, positions or slots in one request, so that requests stay small.
@@ -31,18 +32,13 @@ const RETRY_MIN: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 /// The longest delay after an error of the log or of the batches. Such errors rarely end by themselves.
 const FAULT_RETRY_MAX: Duration = Duration::from_secs(30);
-/// The follower returns credit when it owes the leader `1 / CREDIT_PARTS` of the window. A request that it
-/// sends for another reason returns all credit that it owes.
-const CREDIT_PARTS: u64 = 4;
-/// How often a catch-up stream checks whether its partitions come closer to the leader's log end.
-const CHECK_EVERY: Duration = Duration::from_secs(30);
 
 /// One of the two streams to a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Class {
     /// For partitions that keep up.
     Main,
-    /// For partitions that are being added or are far behind. Its rate is limited.
+    /// For partitions that are being added or are far behind. It copies their backlog at a limited rate.
     CatchUp,
 }
 
@@ -73,7 +69,7 @@ pub enum Repair {
 
 /// Whether to try again after an append or a repair has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Failure {
+pub enum ReplicaFailure {
     /// No. New metadata will say what comes next, or the log is out of use until a restart.
     Final,
     /// Yes, after a delay.
@@ -91,8 +87,17 @@ pub struct AppendedBatches {
     pub to: Offset,
     /// The leader's high watermark, as sent with the batches.
     pub high_watermark: Offset,
-    /// Whether the log may have to be copied again if it continues on another stream (ADR 34).
+    /// Whether the log may have to be copied again if it continues on another stream.
     pub needs_this_stream: bool,
+}
+
+impl AppendedBatches {
+    /// About how many committed bytes the leader has after these batches.
+    pub fn backlog(&self) -> u64 {
+        let records = self.to.get().saturating_sub(self.from.get()).max(1).unsigned_abs();
+        let lacking = self.high_watermark.get().saturating_sub(self.to.get()).max(0).unsigned_abs();
+        u64::try_from(u128::from(self.bytes) * u128::from(lacking) / u128::from(records)).unwrap_or(u64::MAX)
+    }
 }
 
 /// The state of one stream. The owner gives each partition a key.
@@ -112,10 +117,7 @@ pub struct StreamState {
     positions: BTreeSet<u32>,
     unfollow: Vec<u32>,
     waiting: BTreeSet<(Instant, u32)>,
-    // Bytes that came and were not returned as credit yet.
-    owed: u64,
-    // The last check of the distances: when it was, for how many partitions they were known, and their sum.
-    last_check: Option<(Instant, usize, u64)>,
+    credit: Credit,
 }
 
 #[derive(Debug)]
@@ -126,8 +128,8 @@ struct Entry {
     failures: u32,
     // The offsets that were reported last.
     reported: Reported,
-    // About how many bytes the leader has more than this log; `None` before any batches came.
-    behind: Option<u64>,
+    // The leader's count of written bytes in the last message of this slot.
+    written: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -143,7 +145,7 @@ enum State {
 impl StreamState {
     /// A stream without partitions. `throttle` limits the credit of a catch-up stream.
     pub fn new(class: Class, config: FollowerConfig, throttle: Throttle) -> StreamState {
-        let throttle = if class == Class::CatchUp { throttle } else { Throttle::new(None) };
+        let credit = Credit::new(config.window_bytes, (class == Class::CatchUp).then(|| throttle.clone()));
         StreamState {
             class,
             config,
@@ -157,8 +159,7 @@ impl StreamState {
             positions: BTreeSet::new(),
             unfollow: Vec::new(),
             waiting: BTreeSet::new(),
-            owed: 0,
-            last_check: None,
+            credit,
         }
     }
 
@@ -191,8 +192,7 @@ impl StreamState {
     fn begin(&mut self, key: u32, epoch: LeaderEpoch, state: State) {
         self.forget(key);
         let reported = Reported::NOTHING;
-        self.entries.insert(key, Entry { epoch, state, failures: 0, reported, behind: None });
-        self.last_check = None;
+        self.entries.insert(key, Entry { epoch, state, failures: 0, reported, written: None });
     }
 
     /// Stops following a partition.
@@ -201,17 +201,13 @@ impl StreamState {
             self.change_state(key, State::Due);
             self.due.remove(&key);
             self.entries.remove(&key);
-            self.last_check = None;
         }
     }
 
     /// A connection was opened.
     pub fn opened(&mut self) {
         self.open = true;
-        self.owed = match self.class {
-            Class::Main => self.config.window_bytes,
-            Class::CatchUp => self.config.catch_up_window(),
-        };
+        self.credit.reset();
     }
 
     /// The connection has ended, and all its slots with it.
@@ -220,7 +216,7 @@ impl StreamState {
         self.slots.clear();
         self.unfollow.clear();
         self.positions.clear();
-        (self.next_slot, self.owed) = (0, 0);
+        self.next_slot = 0;
         for (key, entry) in &mut self.entries {
             match entry.state {
                 State::Following { .. } => {
@@ -245,14 +241,13 @@ impl StreamState {
             || !self.unreported.is_empty()
             || !self.positions.is_empty()
             || !self.unfollow.is_empty();
-        self.open && (words || (self.is_credit_due() && self.credit_ready_at(now) <= now))
+        self.open && (words || self.is_credit_due(now))
     }
 
     /// When to call [`tick`](StreamState::tick), if nothing happens before.
     pub fn deadline(&self, now: Instant) -> Option<Instant> {
         let retry = self.waiting.first().map(|(at, _)| *at);
-        let credit =
-            (self.open && self.is_credit_due()).then(|| self.credit_ready_at(now)).filter(|at| *at > now);
+        let credit = self.credit.due_at(now).filter(|at| self.open && *at > now);
         retry.into_iter().chain(credit).min()
     }
 
@@ -278,6 +273,7 @@ impl StreamState {
             self.next_slot += 1;
             entry.state = State::Following { slot };
             entry.reported = Reported::of(&followed.at);
+            entry.written = None;
             self.slots.insert(slot, key);
             self.positions.remove(&key);
             request.follow.push(request::follow(slot, entry.epoch.get(), &followed));
@@ -287,8 +283,6 @@ impl StreamState {
         {
             let Some(entry) = self.entries.get(&key) else { continue };
             request.follow.push(request::pause(self.next_slot, entry.epoch.get(), &read(key)));
-            // End the slot at once: a leader of an older version would send batches for it.
-            self.unfollow.push(self.next_slot);
             self.next_slot += 1;
         }
         while request.positions.len() < MAX_ITEMS
@@ -302,16 +296,25 @@ impl StreamState {
                 entry.reported = reported;
             }
         }
-        if self.owed > 0 && (self.is_credit_due() || !request::is_empty(&request)) {
-            request.credit_bytes = self.throttle.take(self.owed, now);
-            self.owed -= request.credit_bytes;
+        if !request::is_empty(&request) || self.is_credit_due(now) {
+            request.credit_bytes = self.credit.take(now);
         }
         request
     }
 
     /// Counts bytes of batches that came, for any slot. They are returned as credit.
     pub fn received(&mut self, bytes: u64) {
-        self.owed = self.owed.saturating_add(bytes);
+        self.credit.received(bytes);
+    }
+
+    /// Takes the leader's count of the bytes that were written to a partition. The throttle does not apply to them.
+    pub fn written(&mut self, key: u32, total: u64) {
+        if self.class == Class::CatchUp
+            && let Some(entry) = self.entries.get_mut(&key)
+            && let Some(before) = entry.written.replace(total)
+        {
+            self.credit.written(total.saturating_sub(before));
+        }
     }
 
     /// The partition of a slot, and the epoch in which it is followed. `None` if the slot is not in use any
@@ -327,15 +330,10 @@ impl StreamState {
         let entry = self.entries.get_mut(&key)?;
         entry.failures = 0;
         self.positions.insert(key);
-        let records = took.to.get().saturating_sub(took.from.get()).max(1).unsigned_abs();
-        let lacking = took.high_watermark.get().saturating_sub(took.to.get()).max(0).unsigned_abs();
-        let behind = (u128::from(took.bytes) * u128::from(lacking) / u128::from(records))
-            .min(u128::from(u64::MAX)) as u64;
-        entry.behind = Some(behind);
+        let behind = took.backlog();
         match self.class {
-            Class::Main => (behind > self.config.far_behind()).then_some(Class::CatchUp),
+            Class::Main => (behind > self.config.far_behind(self.throttle.rate())).then_some(Class::CatchUp),
             Class::CatchUp => {
-                self.check_progress(now);
                 let is_near = behind <= self.config.near_bytes && !took.needs_this_stream;
                 if is_near {
                     // The last bytes come on the main stream, which has no limit. So count them here.
@@ -374,13 +372,17 @@ impl StreamState {
             }
         };
         self.change_state(key, State::Repairing);
-        // A repair can put the log further behind, which says nothing about the rate limit.
-        self.last_check = None;
         Some(repair)
     }
 
     /// A repair has ended. `Ok(true)` means that the log has changed.
-    pub fn repaired(&mut self, key: u32, epoch: LeaderEpoch, result: Result<bool, Failure>, now: Instant) {
+    pub fn repaired(
+        &mut self,
+        key: u32,
+        epoch: LeaderEpoch,
+        result: Result<bool, ReplicaFailure>,
+        now: Instant,
+    ) {
         let is_it = |entry: &Entry| entry.epoch == epoch && entry.state == State::Repairing;
         if !self.entries.get(&key).is_some_and(is_it) {
             return;
@@ -394,10 +396,10 @@ impl StreamState {
     }
 
     /// An append or a repair has failed.
-    pub fn failed(&mut self, key: u32, failure: Failure, now: Instant) {
+    pub fn failed(&mut self, key: u32, failure: ReplicaFailure, now: Instant) {
         match failure {
-            Failure::Final => self.change_state(key, State::Parked),
-            Failure::Later => self.retry(key, FAULT_RETRY_MAX, now),
+            ReplicaFailure::Final => self.change_state(key, State::Parked),
+            ReplicaFailure::Later => self.retry(key, FAULT_RETRY_MAX, now),
         }
     }
 
@@ -432,37 +434,8 @@ impl StreamState {
         }
     }
 
-    fn is_credit_due(&self) -> bool {
-        let enough = match self.class {
-            Class::Main => self.config.window_bytes / CREDIT_PARTS,
-            // Small pieces keep the rate even.
-            Class::CatchUp => PIECE_BYTES.min(self.config.catch_up_window() / CREDIT_PARTS),
-        };
-        self.owed > 0 && self.owed >= enough
-    }
-
-    fn credit_ready_at(&self, now: Instant) -> Instant {
-        self.throttle.ready_at(self.owed, now)
-    }
-
-    /// Warns if the partitions on a catch-up stream do not come closer to the leader's log end. Then
-    /// producers write faster than the rate limit allows to copy. The limit stays in force: only the operator
-    /// can change it.
-    fn check_progress(&mut self, now: Instant) {
-        if self.last_check.is_some_and(|(at, ..)| now.saturating_duration_since(at) < CHECK_EVERY) {
-            return;
-        }
-        let known = self.entries.values().filter_map(|entry| entry.behind);
-        let (count, behind) = known.fold((0, 0u64), |(count, sum), one| (count + 1, sum.saturating_add(one)));
-        // The sum also grows when another partition becomes known, so compare only sums of the same number.
-        let before = self.last_check.filter(|(_, of, _)| *of == count).map(|(.., before)| before);
-        if behind > 0 && before.is_some_and(|before| behind >= before) {
-            tracing::warn!(
-                bytes = behind,
-                "replicas do not catch up: producers write faster than --replication-throttled-rate; raise it"
-            );
-        }
-        self.last_check = Some((now, count, behind));
+    fn is_credit_due(&self, now: Instant) -> bool {
+        self.credit.due_at(now).is_some_and(|at| at <= now)
     }
 }
 

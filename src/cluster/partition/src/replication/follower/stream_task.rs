@@ -6,7 +6,7 @@ use super::inbound::{self, Inbound, LeaderMessage};
 use super::log_starts::StartFlusher;
 use super::manager::FollowerContext;
 use super::request::Followed;
-use super::stream_state::{Class, End, Failure, Repair, StreamState};
+use super::stream_state::{Class, End, Repair, ReplicaFailure, StreamState};
 use super::throttle::Throttle;
 use crate::mailbox::Mailbox;
 use crate::repair::other_replicas::OtherReplica;
@@ -18,14 +18,14 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::backoff::doubled;
-use thalweg_core::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicPartition};
 use thalweg_log::AppendError;
 use thalweg_log::producer_state::DeletedDelivery;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::partition_end::Reason;
 use thalweg_proto::internal::v1::{PartitionEnd, ReplicateHello, ReplicateRequest};
 use thalweg_runtime::Shutdown;
+use thalweg_types::backoff::doubled;
+use thalweg_types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, TopicPartition};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -76,7 +76,7 @@ pub(super) struct TaskContext {
     pub throttle: Throttle,
 }
 
-type Repaired = (u32, LeaderEpoch, Result<bool, Failure>);
+type Repaired = (u32, LeaderEpoch, Result<bool, ReplicaFailure>);
 type Repairing = Pin<Box<dyn Future<Output = Repaired> + Send>>;
 
 /// The task of one stream.
@@ -426,7 +426,13 @@ impl StreamTask {
             let Some((key, epoch)) = self.stream.partition_of(received.news.slot) else { continue };
             let now = Instant::now();
             let partition = &self.followed[&key].partition;
+            self.stream.written(key, received.news.written_bytes);
             if bytes > 0 {
+                if self.shared.seams.replicas.pause_if_move_fills_disk(partition, bytes as u64) {
+                    partition.set_in_step(None);
+                    self.stream.pause(key, epoch);
+                    continue;
+                }
                 self.shared.seams.bulk_reads.wrote(partition.topic_partition().topic.as_str());
             }
             let applied =
@@ -450,6 +456,13 @@ impl StreamTask {
                     // If the leader's log starts later, its next answer has the offset and the deleted delivery.
                     let end = End::OutOfRange(Offset::ZERO, None);
                     self.end_slot(key, epoch, received.news.slot, end, now);
+                    continue;
+                }
+                // The metadata has just begun another epoch or removed the replica, as at the end of each move. The
+                // command for this stream is on its way.
+                Err(error) if matches!(error, AppendError::Fenced(_)) || partition.is_retired() => {
+                    tracing::debug!(partition = %partition.topic_partition(), %error, "a message came too late");
+                    self.stream.failed(key, ReplicaFailure::Final, now);
                     continue;
                 }
                 Err(error) => {
@@ -521,7 +534,7 @@ impl StreamTask {
         }
     }
 
-    fn repaired(&mut self, key: u32, epoch: LeaderEpoch, result: Result<bool, Failure>) {
+    fn repaired(&mut self, key: u32, epoch: LeaderEpoch, result: Result<bool, ReplicaFailure>) {
         self.stream.repaired(key, epoch, result, Instant::now());
         self.begin_repairs();
     }

@@ -1,9 +1,9 @@
-//! Limits the credit that the catch-up streams of a broker give: a token bucket that fills at
-//! `--replication-throttled-rate`.
+//! Limits the rate at which the catch-up streams of a broker copy their backlog: a token bucket.
 
 use crate::replicas::CatchUpCounts;
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -16,14 +16,13 @@ const BURST: Duration = Duration::from_millis(50);
 /// The rate limit. All catch-up streams share it.
 #[derive(Debug, Clone)]
 pub struct Throttle {
-    // `None`: no limit.
-    bucket: Option<Arc<Mutex<Bucket>>>,
+    rate: Arc<AtomicU64>,
+    bucket: Arc<Mutex<Bucket>>,
     counts: Arc<CatchUpCounts>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Bucket {
-    rate: u64,
     // Below 0 after more bytes came than the rate allows.
     bytes: i64,
     // When the bucket was filled last.
@@ -33,8 +32,9 @@ struct Bucket {
 impl Throttle {
     /// A limit of `rate` bytes per second. `None`: no limit.
     pub fn new(rate: Option<u64>) -> Throttle {
-        let bucket = |rate: u64| Arc::new(Mutex::new(Bucket { rate: rate.max(1), bytes: 0, at: None }));
-        Throttle { bucket: rate.map(bucket), counts: Arc::default() }
+        let throttle = Throttle { rate: Arc::default(), bucket: Arc::default(), counts: Arc::default() };
+        throttle.set_rate(rate);
+        throttle
     }
 
     /// The same limit, with these counters.
@@ -42,11 +42,20 @@ impl Throttle {
         Throttle { counts, ..self }
     }
 
+    /// The limit in bytes per second. `u64::MAX` if there is none.
+    pub fn rate(&self) -> u64 {
+        self.rate.load(Ordering::Relaxed)
+    }
+
+    /// Changes the limit for all streams. `None`: no limit.
+    pub fn set_rate(&self, rate: Option<u64>) {
+        self.rate.store(rate.unwrap_or(u64::MAX).max(1), Ordering::Relaxed);
+    }
+
     /// Takes up to `wanted` bytes. Returns 0 until there is enough for a whole piece.
     pub fn take(&self, wanted: u64, now: Instant) -> u64 {
-        let Some(bucket) = &self.bucket else { return wanted };
-        let mut bucket = bucket.lock();
-        bucket.fill(now);
+        let mut bucket = self.bucket.lock();
+        bucket.fill(self.rate(), now);
         let there = u64::try_from(bucket.bytes).unwrap_or(0);
         if there < wanted.min(PIECE_BYTES) {
             self.counts.add_held_back();
@@ -61,24 +70,22 @@ impl Throttle {
     /// Counts bytes that come without credit from the bucket: the last bytes of a partition that moves back
     /// to the main stream. The catch-up streams wait for them.
     pub fn charge(&self, bytes: u64, now: Instant) {
-        if let Some(bucket) = &self.bucket {
-            let mut bucket = bucket.lock();
-            bucket.fill(now);
-            bucket.spend(bytes);
-            self.counts.add_given(bytes);
-        }
+        let mut bucket = self.bucket.lock();
+        bucket.fill(self.rate(), now);
+        bucket.spend(bytes);
+        self.counts.add_given(bytes);
     }
 
-    /// When [`take`](Throttle::take) will return some credit.
+    /// When [`take`](Throttle::take) will return some credit, if the rate stays the same.
     pub fn ready_at(&self, wanted: u64, now: Instant) -> Instant {
-        let Some(bucket) = &self.bucket else { return now };
-        let mut bucket = bucket.lock();
-        bucket.fill(now);
+        let rate = self.rate();
+        let mut bucket = self.bucket.lock();
+        bucket.fill(rate, now);
         // This cannot overflow, because at most one piece is missing.
         let lacking = wanted.min(PIECE_BYTES).cast_signed().saturating_sub(bucket.bytes);
         let lacking = u64::try_from(lacking).unwrap_or(0);
         // One millisecond more than computed, because the bucket counts whole bytes.
-        let millis = lacking.saturating_mul(1000).div_ceil(bucket.rate).saturating_add(1);
+        let millis = lacking.saturating_mul(1000).div_ceil(rate).saturating_add(1);
         if lacking == 0 { now } else { now + Duration::from_millis(millis) }
     }
 }
@@ -88,8 +95,8 @@ impl Bucket {
         self.bytes = self.bytes.saturating_sub(i64::try_from(bytes).unwrap_or(i64::MAX));
     }
 
-    fn fill(&mut self, now: Instant) {
-        let most = (self.rate.saturating_mul(BURST.as_millis() as u64) / 1000).max(PIECE_BYTES);
+    fn fill(&mut self, rate: u64, now: Instant) {
+        let most = (rate.saturating_mul(BURST.as_millis() as u64) / 1000).max(PIECE_BYTES);
         let most = i64::try_from(most).unwrap_or(i64::MAX);
         let Some(at) = self.at else {
             (self.at, self.bytes) = (Some(now), most);
@@ -98,7 +105,7 @@ impl Bucket {
         let millis = now.saturating_duration_since(at).as_millis().min(u128::from(u64::MAX)) as u64;
         // Count whole milliseconds, so that frequent calls lose no fraction.
         if millis > 0 {
-            let more = i64::try_from(self.rate.saturating_mul(millis) / 1000).unwrap_or(i64::MAX);
+            let more = i64::try_from(rate.saturating_mul(millis) / 1000).unwrap_or(i64::MAX);
             self.bytes = self.bytes.saturating_add(more).min(most);
             self.at = Some(at + Duration::from_millis(millis));
         }

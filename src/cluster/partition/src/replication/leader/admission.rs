@@ -5,15 +5,15 @@ use crate::errors::unknown_topic;
 use crate::replicas::{FollowersLog, Lookup, Partition};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::metadata::command::BrokerRef;
-use thalweg_core::metadata::tier::TierState;
-use thalweg_core::planted::safeguards_disabled;
-use thalweg_core::replication::ReplicaProgress;
-use thalweg_core::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId};
 use thalweg_log::producer_state::DeletedDelivery;
+use thalweg_metadata::command::BrokerRef;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::partition_end::Reason;
+use thalweg_types::planted::safeguards_disabled;
+use thalweg_types::replication::ReplicaProgress;
+use thalweg_types::tier::TierState;
+use thalweg_types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Offset, PartitionId, TopicId};
 use tokio::time::Instant;
 
 /// How long a stream or a partition may wait until this broker's metadata is as new as the follower's.

@@ -21,11 +21,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
-use thalweg_core::metadata::command::BrokerRef;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, PartitionEpoch};
 use thalweg_log::{ReadError, TailRead, TailReader};
+use thalweg_metadata::command::BrokerRef;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionEpoch};
 use tokio::time::{Instant, Sleep};
 use tonic::Status;
 
@@ -93,7 +93,7 @@ impl FollowerStream {
     pub fn grant(&self, bytes: u64) {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         let add = |credit: i64| Some(credit.saturating_add(bytes));
-        let before = self.credit.fetch_update(Ordering::AcqRel, Ordering::Acquire, add);
+        let before = self.credit.try_update(Ordering::AcqRel, Ordering::Acquire, add);
         // The feed stops only when it has no credit left. Before that it needs no wake-up.
         if before.is_ok_and(|before| before <= 0) {
             self.waiter.wake();
@@ -219,6 +219,8 @@ struct Followed {
     // The values that were sent last.
     high_watermark: Offset,
     log_start: Offset,
+    // The log end when `log_start` was first sent. It stays fixed, so that a follower reaches it under load.
+    markers_end: Offset,
     // The last message had all records up to the log end. So the next batches were written after it.
     is_caught_up: bool,
     is_ready: bool,
@@ -279,6 +281,7 @@ impl Feed {
                         next: from,
                         high_watermark: Offset::NONE,
                         log_start: Offset::NONE,
+                        markers_end: Offset::NONE,
                         is_caught_up: false,
                         // Records that are in the log already do not mark the slot.
                         is_ready: true,
@@ -466,13 +469,19 @@ impl Followed {
         log_start: Offset,
         batches: Vec<Bytes>,
     ) -> FollowerMessage {
-        (self.high_watermark, self.log_start) = (high_watermark, log_start);
+        if log_start != self.log_start {
+            self.markers_end = self.registration.partition().log().log_end_offset();
+        }
+        self.high_watermark = high_watermark;
+        self.log_start = log_start;
         let news = internal::PartitionNews {
             slot,
             high_watermark: high_watermark.get(),
             log_start_offset: log_start.get(),
             is_high_watermark_unknown: high_watermark < self.registration.partition().epoch_start(),
             message_ids_end: self.registration.partition().log().message_ids_end().get(),
+            markers_end: Some(self.markers_end.get()),
+            written_bytes: self.registration.partition().traffic().written(),
             ..Default::default()
         };
         FollowerMessage::new(news, batches)

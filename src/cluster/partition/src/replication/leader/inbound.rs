@@ -8,12 +8,12 @@ use crate::replicas::Partition;
 use futures_util::{Stream, StreamExt};
 use std::collections::HashMap;
 use std::sync::Arc;
-use thalweg_core::metadata::command::BrokerRef;
-use thalweg_core::metadata::limits::MAX_PARTITIONS;
-use thalweg_core::replication::ReplicaProgress;
-use thalweg_core::{LeaderEpoch, Offset, PartitionId, TopicId};
+use thalweg_metadata::command::BrokerRef;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1 as internal;
+use thalweg_types::limits::MAX_PARTITIONS;
+use thalweg_types::replication::ReplicaProgress;
+use thalweg_types::{LeaderEpoch, Offset, PartitionId, TopicId};
 use tokio::time::Instant;
 use tonic::Status;
 

@@ -4,7 +4,7 @@ use super::*;
 use crate::tier::checks::{report_overdue, retry_failed_read};
 use std::fs;
 use std::path::PathBuf;
-use thalweg_tier::{Folder, Key, Manifest, Segment};
+use thalweg_object_store::{Folder, Key, Manifest, Segment};
 
 impl Fixture {
     /// A partition whose records 0, 1 and 2 are only in the store, each in its own segment.
@@ -110,7 +110,7 @@ async fn a_cached_chunk_does_not_hide_a_loss_and_the_report_ends_with_the_leader
 async fn a_loss_in_the_folder_of_another_cluster_is_reported() {
     let fixture = Fixture::only_in_store().await;
     let mut segment = fixture.segment(1).await;
-    segment.id.folder = Folder::new("old", TopicId([2; 16]), thalweg_core::PartitionId(0)).unwrap();
+    segment.id.folder = Folder::new("old", TopicId([2; 16]), thalweg_types::PartitionId(0)).unwrap();
     let mut manifest = Manifest::clone(&fixture.partition.manifest().await.unwrap());
     manifest.replace(segment).unwrap();
     let mut leader = fixture.leader();

@@ -11,7 +11,7 @@ use std::cell::{Cell, RefCell};
 use std::fs;
 use std::path::PathBuf;
 use std::rc::Rc;
-use thalweg_core::NodeId;
+use thalweg_types::NodeId;
 
 /// The size of sled's segments. sled reuses its file in these units.
 const SEGMENT: usize = 512 << 10;

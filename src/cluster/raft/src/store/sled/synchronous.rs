@@ -58,7 +58,7 @@ mod tests {
     use super::*;
     use crate::store::Identity;
     use crate::store::sled::SledStore;
-    use thalweg_core::NodeId;
+    use thalweg_types::NodeId;
 
     #[test]
     fn sled_writes_synchronously_and_keeps_its_lock() {

@@ -2,11 +2,11 @@
 
 use crate::Backups;
 use futures_util::{StreamExt, stream};
-use thalweg_backup::select::{Candidates, Selector, invalid, storage_error};
-use thalweg_backup::{Point, PointId, PointKey, SavedTopic, Series};
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::{ErrorCode, Timestamp, TopicId};
+use thalweg_backup_format::select::{Candidates, Selector, invalid, storage_error};
+use thalweg_backup_format::{Point, PointId, PointKey, SavedTopic, Series};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::{ErrorCode, Timestamp, TopicId};
 
 /// How many points are read at the same time in the search for a topic.
 const PARALLEL_READS: usize = 4;

@@ -4,8 +4,8 @@
 //! continues at the end of its own log.
 
 use super::RETRY_PAUSE;
-use super::progress::{Failure, Leadership, Progress};
-use super::source::{Source, first_epoch};
+use super::progress::{Leadership, LocalProgress, RestoreFailure};
+use super::source::{RestoreSource, first_epoch};
 use crate::Backups;
 use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
@@ -13,16 +13,17 @@ use futures_util::{StreamExt, TryStreamExt};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_backup::groups::SavedShard;
-use thalweg_backup::transactions::SavedTransactions;
-use thalweg_backup::{ExtentError, SavedPartition, SavedTopic, batches};
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::transaction::{EndMarker, ProducerIdentity, UNKNOWN_MARKER};
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, TopicPartition};
-use thalweg_partition::replicas::Partition;
-use thalweg_partition::{copy, retention};
+use thalweg_backup_format::groups::SavedShard;
+use thalweg_backup_format::transactions::SavedTransactions;
+use thalweg_backup_format::{ExtentError, SavedPartition, SavedTopic, batches};
+use thalweg_cluster_logs::local::partitions::Partition;
+use thalweg_partition::copy;
 use thalweg_proto::ApiError;
 use thalweg_runtime::blocking;
+use thalweg_transaction_rules::ProducerIdentity;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::transaction::{EndMarker, UNKNOWN_MARKER};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, TopicPartition};
 use tokio::time::Instant;
 
 /// How many partitions are copied at the same time.
@@ -35,7 +36,7 @@ const COMMIT_TIME: Duration = Duration::from_secs(20);
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Copies each partition that this broker leads, or comes to lead. Never ends.
-pub async fn copy_all(backups: &Backups, source: &Source, progress: &Progress) {
+pub async fn copy_all(backups: &Backups, source: &RestoreSource, progress: &LocalProgress) {
     let mut running = FuturesUnordered::new();
     let mut busy = BTreeSet::new();
     let mut paused = BTreeMap::new();
@@ -81,7 +82,7 @@ fn restoring_partitions(backups: &Backups) -> Vec<(Leadership, Arc<Partition>)> 
         let epoch = partition.leading().filter(|role| role.settings.is_restoring)?.leader_epoch;
         Some(((partition.topic_id(), partition.topic_partition().partition, epoch), partition))
     };
-    backups.engine.replicas.led_partitions().into_iter().filter_map(with_leadership).collect()
+    backups.local.partitions.all_led().into_iter().filter_map(with_leadership).collect()
 }
 
 const SUBJECT_PREFIX: &str = "restore of ";
@@ -91,7 +92,7 @@ fn subject(partition: &Partition) -> String {
 }
 
 /// Forgets the failures of partitions that this broker no longer leads.
-fn forget_failures_of_others(progress: &Progress, led: &[(Leadership, Arc<Partition>)]) {
+fn forget_failures_of_others(progress: &LocalProgress, led: &[(Leadership, Arc<Partition>)]) {
     let failed = progress.failed_subjects();
     if failed.is_empty() {
         return;
@@ -103,19 +104,19 @@ fn forget_failures_of_others(progress: &Progress, led: &[(Leadership, Arc<Partit
 }
 
 /// The result of a copy. An error without a failure means that the leadership has ended.
-type CopyResult<T = ()> = Result<T, Option<Failure>>;
+type CopyResult<T = ()> = Result<T, Option<RestoreFailure>>;
 
 async fn copy_one(
     backups: &Backups,
-    source: &Source,
-    progress: &Progress,
+    source: &RestoreSource,
+    progress: &LocalProgress,
     partition: Arc<Partition>,
     leadership: Leadership,
     downloads: usize,
 ) -> CopyResult {
     let (id, index, epoch) = leadership;
     let (topic, saved) =
-        source.saved_partition(&backups.engine.metadata.snapshot(), &partition).ok_or(None)?;
+        source.saved_partition(&backups.context.metadata.snapshot(), &partition).ok_or(None)?;
     // The log must know of its message ids before it deletes a record.
     while saved.has_message_ids && !progress.has_ids((id, index)) {
         partition.leading().ok_or(None)?;
@@ -130,7 +131,7 @@ async fn copy_one(
     }
     if position.log_end > saved.end && position.last_epoch.is_some_and(|last| last < first_epoch(saved)) {
         let message = format!("{} has records beyond the restore point", copy.partition.topic_partition());
-        return Err(Some(Failure::lasting(message)));
+        return Err(Some(RestoreFailure::permanent(message)));
     }
     copy.append_extents(downloads, |bytes| progress.set_bytes(leadership, bytes)).await?;
     if topic.is_internal && topic.name.as_str() == OFFSETS_TOPIC {
@@ -140,7 +141,7 @@ async fn copy_one(
     }
     copy.committed(copy.end()).await?;
     if copy.partition.log_start() < saved.start {
-        let deleted = retention::delete_before(&backups.local.tier, &copy.partition, saved.start).await;
+        let deleted = backups.local.partitions.delete_before(&copy.partition, saved.start).await;
         deleted.map_err(|error| copy.failed(error))?;
     }
     Ok(())
@@ -149,7 +150,7 @@ async fn copy_one(
 /// The copy of one partition during one leadership.
 struct Copy<'a> {
     backups: &'a Backups,
-    source: &'a Source,
+    source: &'a RestoreSource,
     partition: Arc<Partition>,
     epoch: LeaderEpoch,
     topic: &'a SavedTopic,
@@ -184,7 +185,13 @@ impl Copy<'_> {
                 let changed = blocking::run(move || batches::with_other_producers(&batches)).await;
                 batches = changed.map_err(|_| None)?.map_err(|_| damaged())?;
             }
-            match copy::append(&self.backups.engine, &self.partition, self.epoch, vec![batches]).await {
+            match self
+                .backups
+                .local
+                .partitions
+                .append_copies(&self.partition, self.epoch, vec![batches])
+                .await
+            {
                 Err(error) if error.code == ErrorCode::CorruptBatch => return Err(damaged()),
                 result => result.map_err(|error| self.failed(error))?,
             }
@@ -222,7 +229,7 @@ impl Copy<'_> {
                 began_after: None,
             };
             let batch = marker.encode(self.source.spec.begun_at);
-            markers.push(thalweg_core::batch::placed(
+            markers.push(thalweg_types::batch::placed(
                 &batch,
                 self.end().advance(place),
                 first_epoch(self.saved),
@@ -244,7 +251,8 @@ impl Copy<'_> {
         if batches.is_empty() {
             return Ok(());
         }
-        let appended = copy::append(&self.backups.engine, &self.partition, self.epoch, batches).await;
+        let appended =
+            self.backups.local.partitions.append_copies(&self.partition, self.epoch, batches).await;
         appended.map_err(|error| self.failed(error))
     }
 
@@ -254,29 +262,29 @@ impl Copy<'_> {
             Ok(result) => result.map_err(|error| self.failed(error)),
             Err(_) => {
                 let message = format!("{} waits for its replicas", self.partition.topic_partition());
-                Err(Some(Failure::passing(message)))
+                Err(Some(RestoreFailure::transient(message)))
             }
         }
     }
 
-    fn unreadable(&self, error: &ExtentError) -> Option<Failure> {
-        Some(Failure::of_extent(&self.saved_at, error))
+    fn unreadable(&self, error: &ExtentError) -> Option<RestoreFailure> {
+        Some(RestoreFailure::of_extent(&self.saved_at, error))
     }
 
-    fn failed(&self, error: ApiError) -> Option<Failure> {
+    fn failed(&self, error: ApiError) -> Option<RestoreFailure> {
         let message = format!("{}: {}", self.partition.topic_partition(), error.message);
-        (error.code != ErrorCode::NotLeader).then(|| Failure::passing(message))
+        (error.code != ErrorCode::NotLeader).then(|| RestoreFailure::transient(message))
     }
 }
 
 /// A saved shard of `__consumer_offsets`, as the restore leaves it.
 pub async fn closed_shard(
-    source: &Source,
+    source: &RestoreSource,
     at: &TopicPartition,
     saved: &SavedPartition,
-) -> Result<SavedShard, Failure> {
+) -> Result<SavedShard, RestoreFailure> {
     let loaded = SavedShard::load(&source.series, saved).await;
-    let mut shard = loaded.map_err(|error| Failure::of_extent(at, &error))?;
+    let mut shard = loaded.map_err(|error| RestoreFailure::of_extent(at, &error))?;
     let none = SavedTransactions::default();
     let transactions = if shard.has_pending_offsets() { source.transactions().await? } else { &none };
     shard.close(at, &source.point, transactions, source.spec.begun_at);

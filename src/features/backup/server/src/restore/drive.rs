@@ -1,17 +1,20 @@
-//! The first active broker's part of a restore: it creates the topics, waits for the copies, and finishes.
+//! The elected broker's part of a restore: it creates the topics, waits for the copies, and finishes.
 
-use super::progress::{self, ClusterProgress, Failure, Progress};
-use super::source::{Source, Target, first_epoch};
+use super::progress::{self, ClusterProgress, LocalProgress, RestoreFailure};
+use super::source::{RestoreSource, TargetTopic, first_epoch};
 use super::{RETRY_PAUSE, offsets};
 use crate::Backups;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Duration;
-use thalweg_backup::SavedPartition;
-use thalweg_core::metadata::backup::{BackupChange, RestoreScope, RestoreStep, Restoring};
-use thalweg_core::metadata::command::{CreateTopic, PlacementSpec};
-use thalweg_core::metadata::mirror::REPLACED_BY;
-use thalweg_core::{ErrorCode, Retriable};
+use thalweg_backup_format::SavedPartition;
+use thalweg_cluster_logs::problems::ProblemKind;
+use thalweg_cluster_tasks::{DEFAULT_TOLERANCE, Demand, TaskSpec};
+use thalweg_metadata::backup::{BackupChange, RestoreScope, RestoreStep, Restoring};
+use thalweg_metadata::command::{CreateTopic, PlacementSpec};
+use thalweg_types::successor::REPLACED_BY;
+use thalweg_types::{ErrorCode, Retriable};
 
 /// The time between two looks at the copies.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -20,23 +23,28 @@ const PARALLEL_CHANGES: usize = 16;
 /// The subject of this work's failures.
 const SUBJECT: &str = "restore";
 
-/// Drives the restore whenever this is the first active broker. `source` is set when the point is read. Never ends.
-pub async fn drive(backups: &Backups, id: u64, source: &OnceLock<Source>, progress: &Progress) {
-    loop {
-        if !backups.is_first(&backups.engine.metadata.image()) {
-            progress.report(SUBJECT, None);
-            backups.wait_for_image(|image| backups.is_first(image)).await;
-        }
+/// Runs the cluster's task that drives the restore. `source` is set when the point is read. Never ends.
+pub async fn drive(backups: &Backups, id: u64, source: &OnceLock<RestoreSource>, progress: &LocalProgress) {
+    let task = backups.tasks.add(TaskSpec {
+        name: "restore".to_owned(),
+        kind: ProblemKind::Backup,
+        consequence: "the restore does not advance".to_owned(),
+        remedy: "see docs/runbooks/cluster-tasks.md",
+        tolerance: DEFAULT_TOLERANCE,
+        settings: BTreeMap::new(),
+    });
+    let attempt = || async move {
         let result = advance(backups, id, source.get()).await;
-        let pause = if result.is_ok() { POLL_INTERVAL } else { RETRY_PAUSE };
-        progress.report(SUBJECT, result.err());
-        tokio::time::sleep(pause).await;
-    }
+        progress.report(SUBJECT, result.clone().err());
+        result.map_err(|failure| failure.message)
+    };
+    let work = || task.repeat(POLL_INTERVAL, RETRY_PAUSE, attempt);
+    task.run(|_| Demand::Continuous, work, || progress.report(SUBJECT, None)).await;
 }
 
 /// Takes the steps that are possible now.
-async fn advance(backups: &Backups, id: u64, source: Option<&Source>) -> Result<(), Failure> {
-    let image = backups.engine.metadata.snapshot();
+async fn advance(backups: &Backups, id: u64, source: Option<&RestoreSource>) -> Result<(), RestoreFailure> {
+    let image = backups.context.metadata.snapshot();
     let finish = |warnings| {
         take_step(backups, id, RestoreStep::Finish { leader_epochs: image.restoring_epochs(), warnings })
     };
@@ -70,7 +78,7 @@ async fn advance(backups: &Backups, id: u64, source: Option<&Source>) -> Result<
 }
 
 /// The step that creates a topic.
-pub fn add_topic(target: &Target<'_>) -> RestoreStep {
+pub fn add_topic(target: &TargetTopic<'_>) -> RestoreStep {
     let saved = target.saved;
     let mut overrides = saved.overrides.clone();
     if target.is_renamed() {
@@ -97,11 +105,11 @@ pub fn add_topic(target: &Target<'_>) -> RestoreStep {
     }
 }
 
-async fn take_step(backups: &Backups, id: u64, step: RestoreStep) -> Result<(), Failure> {
+async fn take_step(backups: &Backups, id: u64, step: RestoreStep) -> Result<(), RestoreFailure> {
     backups.change(BackupChange::Step(id, step)).await.map_err(|error| {
         // A broker that is down for a moment makes the replication factor too high.
         let is_lasting =
             error.retriable() == Retriable::No && error.code != ErrorCode::InvalidReplicationFactor;
-        Failure { message: error.message, is_lasting }
+        RestoreFailure { message: error.message, is_lasting }
     })
 }

@@ -1,15 +1,15 @@
-//! Gives each restored replica on this broker the message ids of its deleted records (ADR 59). Followers do not
-//! get them from their leader, because they begin at the same offset.
+//! Gives each restored replica on this broker the message ids of its deleted records (design/writes.md).
+//! Followers do not get them from their leader, because they begin at the same offset.
 
 use super::RETRY_PAUSE;
-use super::progress::{Failure, Progress};
-use super::source::Source;
+use super::progress::{LocalProgress, RestoreFailure};
+use super::source::RestoreSource;
 use crate::Backups;
 use futures_util::TryStreamExt;
 use std::time::Duration;
-use thalweg_core::TopicPartition;
+use thalweg_cluster_logs::local::partitions::Partition;
 use thalweg_partition::copy;
-use thalweg_partition::replicas::Partition;
+use thalweg_types::TopicPartition;
 
 /// The time between two searches for new replicas.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
@@ -17,10 +17,10 @@ const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 const PARALLEL_DOWNLOADS: usize = 4;
 
 /// Prepares each replica that this broker has, or gets. Never ends.
-pub async fn restore_all(backups: &Backups, source: &Source, progress: &Progress) {
+pub async fn restore_all(backups: &Backups, source: &RestoreSource, progress: &LocalProgress) {
     loop {
         let mut failure = None;
-        for partition in backups.engine.replicas.served() {
+        for partition in backups.local.partitions.all() {
             let at = (partition.topic_id(), partition.topic_partition().partition);
             if partition.role().settings.is_restoring && !progress.has_ids(at) {
                 match restore(backups, source, &partition).await {
@@ -35,9 +35,16 @@ pub async fn restore_all(backups: &Backups, source: &Source, progress: &Progress
     }
 }
 
-async fn restore(backups: &Backups, source: &Source, partition: &Partition) -> Result<(), Failure> {
-    let Some((topic, saved)) = source.saved_partition(&backups.engine.metadata.snapshot(), partition) else {
-        return Err(Failure::passing(format!("{} is not in the point", partition.topic_partition())));
+async fn restore(
+    backups: &Backups,
+    source: &RestoreSource,
+    partition: &Partition,
+) -> Result<(), RestoreFailure> {
+    let Some((topic, saved)) = source.saved_partition(&backups.context.metadata.snapshot(), partition) else {
+        return Err(RestoreFailure::transient(format!(
+            "{} is not in the point",
+            partition.topic_partition()
+        )));
     };
     if !saved.has_message_ids {
         return Ok(());
@@ -48,7 +55,9 @@ async fn restore(backups: &Backups, source: &Source, partition: &Partition) -> R
         .map_ok(|(_, bytes)| bytes)
         .try_collect()
         .await
-        .map_err(|error| Failure::of_extent(&saved_at, &error))?;
+        .map_err(|error| RestoreFailure::of_extent(&saved_at, &error))?;
     let restored = copy::restore_message_ids(partition, saved.end, &deleted).await;
-    restored.map_err(|error| Failure::passing(format!("{}: {}", partition.topic_partition(), error.message)))
+    restored.map_err(|error| {
+        RestoreFailure::transient(format!("{}: {}", partition.topic_partition(), error.message))
+    })
 }

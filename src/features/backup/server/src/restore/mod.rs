@@ -15,44 +15,45 @@ pub use progress::{BrokerProgress, describe, progress_here, state};
 
 use crate::Backups;
 use parking_lot::Mutex;
-use progress::Progress;
-use source::Source;
+use progress::LocalProgress;
+use source::RestoreSource;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use thalweg_core::ErrorCode;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::backup::{BackupChange, Restore, RestoreStep};
-use thalweg_partition::problems::ProblemKind;
+use thalweg_cluster_logs::problems::ProblemKind;
+use thalweg_cluster_tasks::{is_task_subject, wait_for_image};
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::backup::{BackupChange, Restore, RestoreStep};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
 
 /// The pause before work that has failed is tried again.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// This broker's part of the restore in progress.
 #[derive(Default)]
-pub struct Restoring(Mutex<Option<Arc<Progress>>>);
+pub struct Restoring(Mutex<Option<Arc<LocalProgress>>>);
 
 /// Does this broker's part of each restore. Never ends.
 pub async fn watch(backups: &Backups) {
     loop {
-        let image = backups.wait_for_image(|image| image.running_restore().is_some()).await;
+        let image = wait_for_image(&backups.context, |image| image.running_restore().is_some()).await;
         let Some(restore) = image.running_restore() else { continue };
         let has_ended = |image: &MetadataImage| {
             image.running_restore().is_none_or(|running| running.spec.id != restore.spec.id)
         };
-        let progress = Arc::new(Progress::new(restore.spec.id, Arc::clone(&backups.engine.problems)));
+        let progress = Arc::new(LocalProgress::new(restore.spec.id, Arc::clone(&backups.context.problems)));
         *backups.restoring.0.lock() = Some(Arc::clone(&progress));
         tokio::select! {
             () = work(backups, restore, &progress) => {}
-            _ = backups.wait_for_image(has_ended) => {}
+            _ = wait_for_image(&backups.context, has_ended) => {}
         }
         *backups.restoring.0.lock() = None;
-        backups.engine.problems.clear_except(ProblemKind::Backup, str::is_empty);
+        backups.context.problems.clear_except(ProblemKind::Backup, is_task_subject);
     }
 }
 
 /// Never ends.
-async fn work(backups: &Backups, restore: &Restore, progress: &Progress) {
+async fn work(backups: &Backups, restore: &Restore, progress: &LocalProgress) {
     let source = OnceLock::new();
     let copying = async {
         let loaded = load(backups, restore, progress).await;
@@ -66,9 +67,9 @@ async fn work(backups: &Backups, restore: &Restore, progress: &Progress) {
 }
 
 /// Retries until the point is read.
-async fn load(backups: &Backups, restore: &Restore, progress: &Progress) -> Source {
+async fn load(backups: &Backups, restore: &Restore, progress: &LocalProgress) -> RestoreSource {
     loop {
-        let loaded = Source::load(backups, &restore.spec).await;
+        let loaded = RestoreSource::load(backups, &restore.spec).await;
         progress.report("restore point", loaded.as_ref().err().cloned());
         match loaded {
             Ok(source) => return source,

@@ -2,23 +2,22 @@
 
 use super::choose::{Chosen, choose, find_topic};
 use super::drive::add_topic;
-use super::progress::Failure;
-use super::source::Source;
+use super::progress::RestoreFailure;
+use super::source::RestoreSource;
 use super::warnings::warnings;
 use crate::{Backups, count, peer};
 use futures_util::future::join_all;
 use std::collections::BTreeSet;
-use thalweg_backup::select::{invalid, storage_error};
-use thalweg_backup::{Point, SavedTopic, listing};
+use thalweg_backup_format::select::{invalid, storage_error};
+use thalweg_backup_format::{Point, SavedTopic, listing};
 use thalweg_cluster_logs::api::stable_hash;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::backup::{
+use thalweg_metadata::backup::{
     BackupChange, ChosenTopic, MAX_NAMED_TOPICS, RestoreEnd, RestoreScope, RestoreSpec,
 };
-use thalweg_core::metadata::shards::{SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, is_reserved};
-use thalweg_core::metadata::{Command, MetadataImage, dry_run};
-use thalweg_core::{ErrorCode, TopicId, TopicName, TopicPartition};
+use thalweg_metadata::{Command, MetadataImage, dry_run};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::internal_topics::{OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, is_reserved};
+use thalweg_types::{ErrorCode, TopicId, TopicName, TopicPartition};
 use tonic_prost::prost::Message;
 
 /// The most topics that a response describes.
@@ -31,7 +30,6 @@ pub async fn begin(
     backups: &Backups,
     request: v1::RestoreBackupRequest,
 ) -> Result<v1::RestoreBackupResponse, ApiError> {
-    backups.check_level()?;
     check_request(&request)?;
     let image = backups.current_image().await?;
     if let Some(restore) = image.running_restore() {
@@ -40,7 +38,7 @@ pub async fn begin(
     let chosen = choose(backups, &request).await?;
     let spec = specify(backups, &request, &chosen, &image)?;
     let Chosen { series, key, point, newer_partial } = chosen;
-    let source = Source::new(spec, series, key, point);
+    let source = RestoreSource::new(spec, series, key, point);
     check_metadata(&source, &image)
         .map_err(|error| finished_before(&source.spec, &image).unwrap_or(error))?;
     check_brokers(backups, &source, &image).await?;
@@ -63,8 +61,9 @@ async fn join(
     request: &v1::RestoreBackupRequest,
     image: &MetadataImage,
 ) -> Result<v1::RestoreBackupResponse, ApiError> {
-    let loaded = Source::load(backups, running).await;
-    let source = loaded.map_err(|Failure { message, .. }| ApiError::new(ErrorCode::StorageError, message))?;
+    let loaded = RestoreSource::load(backups, running).await;
+    let source =
+        loaded.map_err(|RestoreFailure { message, .. }| ApiError::new(ErrorCode::StorageError, message))?;
     // A relative time gives another request each time.
     let is_same = running.request_hash == hash(request)
         || choose(backups, request)
@@ -153,7 +152,7 @@ fn specify(
         id: rand::random_range(1..1 << 53),
         request_hash: hash(request),
         resolved_hash: resolved_hash(request, chosen),
-        begun_at: backups.engine.clock.now(),
+        begun_at: backups.context.clock.now(),
         point: chosen.series.point_path(chosen.key).to_string(),
         source_cluster: chosen.series.cluster_id.clone(),
         scope,
@@ -222,7 +221,7 @@ fn registry_to_restore(
 }
 
 /// Applies the restore's first steps to a copy of the metadata.
-fn check_metadata(source: &Source, image: &MetadataImage) -> Result<(), ApiError> {
+fn check_metadata(source: &RestoreSource, image: &MetadataImage) -> Result<(), ApiError> {
     let (_, mut trial) = dry_run(image, &Command::Backup(BackupChange::BeginRestore(source.spec.clone())))?;
     for target in source.targets() {
         let step = Command::Backup(BackupChange::Step(source.spec.id, add_topic(&target)));
@@ -237,7 +236,11 @@ fn check_metadata(source: &Source, image: &MetadataImage) -> Result<(), ApiError
 
 /// Checks that the brokers can read the point. A whole restore keeps the topics' ids, so no broker may have
 /// earlier logs with these.
-async fn check_brokers(backups: &Backups, source: &Source, image: &MetadataImage) -> Result<(), ApiError> {
+async fn check_brokers(
+    backups: &Backups,
+    source: &RestoreSource,
+    image: &MetadataImage,
+) -> Result<(), ApiError> {
     let keeps_ids = source.targets().iter().any(|target| target.id == target.saved.id);
     let refused = |message: String| Err(ApiError::new(ErrorCode::PolicyViolation, message));
     if let Some(down) = image.brokers().find(|broker| broker.fenced && keeps_ids) {
@@ -267,7 +270,7 @@ async fn check_brokers(backups: &Backups, source: &Source, image: &MetadataImage
 }
 
 /// Checks that the store lists every object that the restore reads.
-async fn check_objects(source: &Source) -> Result<(), ApiError> {
+async fn check_objects(source: &RestoreSource) -> Result<(), ApiError> {
     let sizes = source.series.object_sizes().await.map_err(storage_error)?;
     let mut needed = Vec::from_iter(source.targets().iter().map(|target| target.saved));
     needed.extend(source.point.internal_topic(TRANSACTIONS_TOPIC));
@@ -296,7 +299,7 @@ async fn check_objects(source: &Source) -> Result<(), ApiError> {
 }
 
 fn describe(
-    source: &Source,
+    source: &RestoreSource,
     request: &v1::RestoreBackupRequest,
     warnings: Vec<String>,
 ) -> v1::RestoreBackupResponse {

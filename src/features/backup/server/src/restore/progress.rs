@@ -6,13 +6,13 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use thalweg_backup::ExtentError;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::backup::RestoreEnd;
-use thalweg_core::{LeaderEpoch, PartitionId, TopicId, TopicPartition};
-use thalweg_partition::problems::{ProblemKind, Problems};
-use thalweg_partition::replicas::Partition;
+use thalweg_backup_format::ExtentError;
+use thalweg_cluster_logs::local::partitions::Partition;
+use thalweg_cluster_logs::problems::{ProblemKind, Problems};
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::backup::RestoreEnd;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::{LeaderEpoch, PartitionId, TopicId, TopicPartition};
 
 /// The most failures that a broker remembers, and that a description has.
 const MAX_FAILURES: usize = 100;
@@ -22,24 +22,24 @@ pub type Leadership = (TopicId, PartitionId, LeaderEpoch);
 
 /// Why a part of a restore has failed.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Failure {
+pub struct RestoreFailure {
     pub message: String,
-    /// Whether it lasts until somebody acts.
+    /// Whether it is permanent, until somebody acts. Brokers exchange the field by this name.
     pub is_lasting: bool,
 }
 
-impl Failure {
-    pub fn lasting(message: String) -> Failure {
-        Failure { message, is_lasting: true }
+impl RestoreFailure {
+    pub fn permanent(message: String) -> RestoreFailure {
+        RestoreFailure { message, is_lasting: true }
     }
 
-    pub fn passing(message: String) -> Failure {
-        Failure { message, is_lasting: false }
+    pub fn transient(message: String) -> RestoreFailure {
+        RestoreFailure { message, is_lasting: false }
     }
 
     /// The failure of saved records. `at` has the name that their topic has in the point.
-    pub fn of_extent(at: &TopicPartition, error: &ExtentError) -> Failure {
-        Failure { message: format!("{at}, {error}"), is_lasting: error.is_lasting() }
+    pub fn of_extent(at: &TopicPartition, error: &ExtentError) -> RestoreFailure {
+        RestoreFailure { message: format!("{at}, {error}"), is_lasting: error.is_lasting() }
     }
 }
 
@@ -55,19 +55,19 @@ pub struct BrokerProgress {
     /// The bytes that each partition has.
     bytes: BTreeMap<Leadership, u64>,
     /// The present failures, by what has failed.
-    failures: BTreeMap<String, Failure>,
+    failures: BTreeMap<String, RestoreFailure>,
 }
 
 /// The progress of this broker in one restore.
-pub struct Progress {
+pub struct LocalProgress {
     restore_id: u64,
     state: Mutex<BrokerProgress>,
     problems: Arc<Problems>,
 }
 
-impl Progress {
-    pub fn new(restore_id: u64, problems: Arc<Problems>) -> Progress {
-        Progress { restore_id, state: Mutex::default(), problems }
+impl LocalProgress {
+    pub fn new(restore_id: u64, problems: Arc<Problems>) -> LocalProgress {
+        LocalProgress { restore_id, state: Mutex::default(), problems }
     }
 
     pub fn is_done(&self, leadership: Leadership) -> bool {
@@ -91,7 +91,7 @@ impl Progress {
     }
 
     /// Notes that the work on `subject` has failed, or with `None` that it has not.
-    pub fn report(&self, subject: &str, failure: Option<Failure>) {
+    pub fn report(&self, subject: &str, failure: Option<RestoreFailure>) {
         let failures = &mut self.state.lock().failures;
         failures.remove(subject);
         match failure.filter(|_| failures.len() < MAX_FAILURES) {
@@ -117,13 +117,13 @@ impl Progress {
 pub fn progress_here(backups: &Backups, restore_id: u64) -> BrokerProgress {
     let progress = backups.restoring.0.lock().clone().filter(|progress| progress.restore_id == restore_id);
     let progress = progress.map(|progress| progress.state.lock().clone()).unwrap_or_default();
-    let image = backups.engine.metadata.snapshot();
+    let image = backups.context.metadata.snapshot();
     let has_writes = |replica: &Arc<Partition>| {
         let topic = image.topic_by_id(replica.topic_id());
         let first = topic.and_then(|topic| topic.first_restored_epoch(replica.topic_partition().partition));
         first.is_some() && replica.log().position().last_epoch > first
     };
-    BrokerProgress { has_writes: backups.engine.replicas.served().iter().any(has_writes), ..progress }
+    BrokerProgress { has_writes: backups.local.partitions.all().iter().any(has_writes), ..progress }
 }
 
 /// What all brokers have done.
@@ -146,7 +146,7 @@ pub async fn of_cluster(backups: &Backups, image: &MetadataImage, restore_id: u6
                 failures.extend(progress.failures.values().cloned());
                 of_broker.insert(broker, progress);
             }
-            Err(error) => drop(failures.insert(Failure::passing(error.message))),
+            Err(error) => drop(failures.insert(RestoreFailure::transient(error.message))),
         }
     }
     let mut response = v1::DescribeRestoreResponse {
@@ -158,7 +158,7 @@ pub async fn of_cluster(backups: &Backups, image: &MetadataImage, restore_id: u6
         response.partitions += count(topic.partitions.len());
         for (index, state) in topic.partitions() {
             if !state.is_online() && failures.len() < MAX_FAILURES {
-                failures.insert(Failure::passing(format!("{}-{index} has no leader", topic.name)));
+                failures.insert(RestoreFailure::transient(format!("{}-{index} has no leader", topic.name)));
             }
             let Some(progress) = of_broker.get(&state.leader) else { continue };
             let leadership = (topic.id, index, state.leader_epoch);
@@ -172,8 +172,9 @@ pub async fn of_cluster(backups: &Backups, image: &MetadataImage, restore_id: u6
     let mut failures = Vec::from_iter(failures);
     failures.sort_by_key(|failure| !failure.is_lasting);
     let failures = failures.into_iter().take(MAX_FAILURES);
-    response.failures =
-        failures.map(|Failure { message, is_lasting }| v1::RestoreFailure { message, is_lasting }).collect();
+    response.failures = failures
+        .map(|RestoreFailure { message, is_lasting }| v1::RestoreFailure { message, is_lasting })
+        .collect();
     ClusterProgress { described: response, has_ended_before: of_broker.values().any(|one| one.has_writes) }
 }
 

@@ -1,21 +1,20 @@
-//! [`Source`]: the point of a restore, and the topics that the restore makes of it.
+//! [`RestoreSource`]: the point of a restore, and the topics that the restore makes of it.
 
-use super::progress::Failure;
+use super::progress::RestoreFailure;
 use crate::Backups;
 use std::collections::BTreeMap;
-use thalweg_backup::transactions::SavedTransactions;
-use thalweg_backup::{Point, PointKey, SavedPartition, SavedTopic, Series, TierError};
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::backup::{RestoreScope, RestoreSpec};
-use thalweg_core::metadata::recovery::SKIPPED_EPOCHS;
-use thalweg_core::metadata::shards::TRANSACTIONS_TOPIC;
-use thalweg_core::{LeaderEpoch, TopicId, TopicName};
-use thalweg_partition::replicas::Partition;
+use thalweg_backup_format::transactions::SavedTransactions;
+use thalweg_backup_format::{Point, PointKey, SavedPartition, SavedTopic, Series, TierError};
+use thalweg_cluster_logs::local::partitions::Partition;
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::backup::{RestoreScope, RestoreSpec};
+use thalweg_metadata::recovery::SKIPPED_EPOCHS;
+use thalweg_types::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use thalweg_types::{LeaderEpoch, TopicId, TopicName};
 use tokio::sync::OnceCell;
 
 /// A restore with its point.
-pub struct Source {
+pub struct RestoreSource {
     pub spec: RestoreSpec,
     pub series: Series,
     pub key: PointKey,
@@ -26,36 +25,38 @@ pub struct Source {
 }
 
 /// A topic that a restore creates.
-pub struct Target<'a> {
+pub struct TargetTopic<'a> {
     pub saved: &'a SavedTopic,
     pub id: TopicId,
     pub name: &'a TopicName,
     pub replication_factor: i32,
 }
 
-impl Target<'_> {
+impl TargetTopic<'_> {
     /// Whether it gets another name than it has in the point.
     pub fn is_renamed(&self) -> bool {
         *self.name != self.saved.name
     }
 }
 
-impl Source {
-    pub fn new(spec: RestoreSpec, series: Series, key: PointKey, point: Point) -> Source {
+impl RestoreSource {
+    pub fn new(spec: RestoreSpec, series: Series, key: PointKey, point: Point) -> RestoreSource {
         let indexes = point.topics.iter().enumerate().map(|(index, topic)| (topic.id, index)).collect();
-        Source { spec, series, key, point, indexes, transactions: OnceCell::new() }
+        RestoreSource { spec, series, key, point, indexes, transactions: OnceCell::new() }
     }
 
     /// Reads the point from the first store that has it.
-    pub async fn load(backups: &Backups, spec: &RestoreSpec) -> Result<Source, Failure> {
-        let mut failure = Failure::lasting(format!("the object {} does not exist", spec.point));
-        for store in backups.stores().map_err(|error| Failure::lasting(error.message))? {
+    pub async fn load(backups: &Backups, spec: &RestoreSpec) -> Result<RestoreSource, RestoreFailure> {
+        let mut failure = RestoreFailure::permanent(format!("the object {} does not exist", spec.point));
+        for store in backups.stores().map_err(|error| RestoreFailure::permanent(error.message))? {
             let Some((series, key)) = store.resolve(&spec.point) else { continue };
             match series.load(key).await {
-                Ok(point) => return Ok(Source::new(spec.clone(), series, key, point)),
+                Ok(point) => return Ok(RestoreSource::new(spec.clone(), series, key, point)),
                 Err(TierError::Missing(_)) => {}
-                Err(error @ TierError::Unavailable(_)) => failure = Failure::passing(error.to_string()),
-                Err(error) => failure = Failure::lasting(error.to_string()),
+                Err(error @ TierError::Unavailable(_)) => {
+                    failure = RestoreFailure::transient(error.to_string())
+                }
+                Err(error) => failure = RestoreFailure::permanent(error.to_string()),
             }
         }
         Err(failure)
@@ -77,7 +78,7 @@ impl Source {
     }
 
     /// The topics that the restore creates.
-    pub fn targets(&self) -> Vec<Target<'_>> {
+    pub fn targets(&self) -> Vec<TargetTopic<'_>> {
         match &self.spec.scope {
             RestoreScope::Cluster { except, .. } => {
                 let is_restored = |topic: &&SavedTopic| match topic.name.as_str() {
@@ -96,10 +97,10 @@ impl Source {
         }
     }
 
-    fn target<'a>(&self, saved: &'a SavedTopic, id: TopicId, name: &'a TopicName) -> Target<'a> {
+    fn target<'a>(&self, saved: &'a SavedTopic, id: TopicId, name: &'a TopicName) -> TargetTopic<'a> {
         let spec = &self.spec;
         let least = if saved.is_internal { spec.min_internal_replicas } else { spec.min_replicas };
-        Target {
+        TargetTopic {
             saved,
             id,
             name,
@@ -108,9 +109,12 @@ impl Source {
     }
 
     /// The decisions about the point's open transactions. They are read at the first call.
-    pub async fn transactions(&self) -> Result<&SavedTransactions, Failure> {
+    pub async fn transactions(&self) -> Result<&SavedTransactions, RestoreFailure> {
         let load = || SavedTransactions::load(&self.series, &self.point);
-        self.transactions.get_or_try_init(load).await.map_err(|(at, error)| Failure::of_extent(&at, &error))
+        self.transactions
+            .get_or_try_init(load)
+            .await
+            .map_err(|(at, error)| RestoreFailure::of_extent(&at, &error))
     }
 }
 

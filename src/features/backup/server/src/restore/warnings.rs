@@ -1,15 +1,15 @@
 //! Says what differs from the point after a restore, and what the user should do.
 
 use super::choose::first_missing;
-use super::source::{Source, Target};
+use super::source::{RestoreSource, TargetTopic};
 use crate::Backups;
-use thalweg_backup::Point;
-use thalweg_core::access::AccessChange;
-use thalweg_core::config::TopicConfig;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::metadata::backup::RestoreScope;
-use thalweg_core::metadata::shards::{DELAYED_TOPIC, SCHEMAS_TOPIC};
+use thalweg_backup_format::Point;
+use thalweg_metadata::MetadataImage;
+use thalweg_metadata::backup::RestoreScope;
 use thalweg_proto::v1;
+use thalweg_types::access::AccessChange;
+use thalweg_types::config::TopicConfig;
+use thalweg_types::internal_topics::{DELAYED_TOPIC, SCHEMAS_TOPIC};
 
 /// The most topics that one warning names.
 const MAX_NAMED: usize = 5;
@@ -17,13 +17,13 @@ const MAX_NAMED: usize = 5;
 /// The warnings of a restore into the cluster with the metadata `image`.
 pub fn warnings(
     backups: &Backups,
-    source: &Source,
+    source: &RestoreSource,
     request: &v1::RestoreBackupRequest,
     image: &MetadataImage,
 ) -> Vec<String> {
     let targets = source.targets();
-    let lacks_object_store = |target: &Target<'_>| {
-        backups.engine.replicas.tier().is_none()
+    let lacks_object_store = |target: &TargetTopic<'_>| {
+        backups.local.partitions.tier().is_none()
             && TopicConfig::resolve_lossy(&target.saved.overrides).remote_storage_enable
     };
     let partial = first_missing(&source.point, request);
@@ -72,7 +72,11 @@ pub fn warnings(
     warnings.into_iter().flatten().collect()
 }
 
-fn of_topics(targets: &[Target<'_>], is_meant: impl Fn(&Target<'_>) -> bool, text: &str) -> Option<String> {
+fn of_topics(
+    targets: &[TargetTopic<'_>],
+    is_meant: impl Fn(&TargetTopic<'_>) -> bool,
+    text: &str,
+) -> Option<String> {
     let names =
         Vec::from_iter(targets.iter().filter(|target| is_meant(target)).map(|target| target.name.as_str()));
     match names.split_at_checked(MAX_NAMED) {
@@ -112,7 +116,7 @@ fn of_access(point: &Point, image: &MetadataImage) -> Option<&'static str> {
     )
 }
 
-fn of_queues(source: &Source, targets: &[Target<'_>]) -> Option<&'static str> {
+fn of_queues(source: &RestoreSource, targets: &[TargetTopic<'_>]) -> Option<&'static str> {
     let keeps_name = targets.iter().any(|target| !target.saved.is_internal && !target.is_renamed());
     (source.spec.with_groups && keeps_name).then_some(
         "if a queue reads these topics, it resumes at its first unfinished job, and repeats all later ones",
@@ -126,7 +130,7 @@ fn of_delayed_records(point: &Point) -> Option<&'static str> {
 }
 
 fn of_schemas(
-    source: &Source,
+    source: &RestoreSource,
     request: &v1::RestoreBackupRequest,
     image: &MetadataImage,
 ) -> Option<&'static str> {

@@ -6,10 +6,10 @@ use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_backup::increment::LogState;
-use thalweg_core::metadata::{MetadataImage, TopicImage};
-use thalweg_core::{BrokerId, ErrorCode, LeaderEpoch, MetadataVersion, Offset, PartitionId, Timestamp};
+use thalweg_backup_format::increment::LogState;
+use thalweg_metadata::{MetadataImage, TopicImage};
 use thalweg_proto::ApiError;
+use thalweg_types::{BrokerId, ErrorCode, LeaderEpoch, MetadataVersion, Offset, PartitionId, Timestamp};
 use tokio::time::Instant;
 
 /// The logs of the cluster at one moment.
@@ -44,7 +44,7 @@ pub async fn cut(backups: &Backups, step_time: Duration) -> Result<Cut, ApiError
     let pinged = brokers.taking_part.clone();
 
     let begun = Instant::now();
-    let time = backups.engine.clock.now();
+    let time = backups.context.clock.now();
     brokers.ask(|broker| peer::hold(backups, broker, id, 3 * step_time, step_time)).await;
     brokers.ask(|broker| peer::note(backups, broker, id, step_time)).await;
     // A broker whose response was late may hold its commits too.
@@ -65,7 +65,7 @@ async fn check_store(backups: &Backups, broker: BrokerId, version: MetadataVersi
     if peer::ping(backups, broker, version).await?.written == peer::stores(backups).written {
         return Ok(());
     }
-    let message = format!("broker {broker} has another value of --backup than broker {}", backups.engine.me);
+    let message = format!("broker {broker} has another value of --backup than broker {}", backups.context.me);
     Err(ApiError::new(ErrorCode::InvalidConfig, message))
 }
 

@@ -10,14 +10,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use thalweg_backup::increment::LogState;
-use thalweg_core::group::OFFSETS_TOPIC;
-use thalweg_core::planted::{Bug, planted};
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
-use thalweg_partition::Engine;
+use thalweg_backup_format::increment::LogState;
+use thalweg_cluster_logs::LocalPartitions;
+use thalweg_cluster_logs::local::partitions::{CommitHold, Partition};
 use thalweg_partition::copy::CleaningLimit;
-use thalweg_partition::replicas::{CommitHold, Partition};
 use thalweg_proto::ApiError;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::planted::{Bug, planted};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -75,26 +75,26 @@ struct Cut {
 
 impl Cuts {
     /// Begins a cut: holds commits for at most `limit`, and notes the ends of `__consumer_offsets`.
-    pub fn hold(&self, engine: &Engine, id: CutId, limit: Duration) {
+    pub fn hold(&self, partitions: &LocalPartitions, id: CutId, limit: Duration) {
         let now = Instant::now();
         let mut cut = Cut {
             id,
-            hold: Some((CommitHold::begin(&engine.replicas), now)),
+            hold: Some((partitions.hold_commits(), now)),
             noted: BTreeMap::new(),
             last_used: now,
             uploaded_bytes: Arc::default(),
             results: watch::Sender::new(None),
             tasks: JoinSet::new(),
         };
-        cut.note(engine, |topic| topic == OFFSETS_TOPIC);
+        cut.note(partitions, |topic| topic == OFFSETS_TOPIC);
         let mut current = self.0.lock();
         cut.tasks.spawn(expire(Arc::clone(&self.0), id, limit.min(MAX_HOLD)));
         *current = Some(cut);
     }
 
     /// Notes the ends of all other logs.
-    pub fn note(&self, engine: &Engine, id: CutId) -> Result<(), ApiError> {
-        self.with(id, |cut| cut.note(engine, |topic| topic != OFFSETS_TOPIC))
+    pub fn note(&self, partitions: &LocalPartitions, id: CutId) -> Result<(), ApiError> {
+        self.with(id, |cut| cut.note(partitions, |topic| topic != OFFSETS_TOPIC))
     }
 
     /// Ends the hold, and returns the noted logs.
@@ -164,8 +164,8 @@ async fn expire(current: Arc<Mutex<Option<Cut>>>, id: CutId, limit: Duration) {
 
 impl Cut {
     /// Notes the logs of the topics with the wanted names. Commits wait for this, so it takes no append lock.
-    fn note(&mut self, engine: &Engine, is_wanted: impl Fn(&str) -> bool) {
-        for partition in engine.replicas.led_partitions() {
+    fn note(&mut self, partitions: &LocalPartitions, is_wanted: impl Fn(&str) -> bool) {
+        for partition in partitions.all_led() {
             let Some(role) = partition.leading() else { continue };
             if role.settings.is_restoring || !is_wanted(partition.topic_partition().topic.as_str()) {
                 continue;

@@ -7,7 +7,7 @@ mod schedule;
 mod upload;
 
 pub use leader::{CutId, Cuts, NotedLog, UploadState};
-pub use schedule::{Runs, request, schedule, watch_age};
+pub use schedule::{Runs, request, schedule};
 pub use upload::UploadPlan;
 
 use crate::PartitionKey;

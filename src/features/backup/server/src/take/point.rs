@@ -8,15 +8,15 @@ use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use thalweg_backup::increment::{Increment, Uploaded, Wanted};
-use thalweg_backup::select::storage_error;
-use thalweg_backup::{
+use thalweg_backup_format::increment::{Increment, Uploaded, Wanted};
+use thalweg_backup_format::select::storage_error;
+use thalweg_backup_format::{
     ObjectSizes, Point, PointId, PointKey, SavedPartition, SavedTopic, Series, repack, retried,
 };
-use thalweg_core::metadata::backup::{BackupChange, RestoreScope};
-use thalweg_core::metadata::{MetadataImage, TopicImage};
-use thalweg_core::{BrokerId, ErrorCode, PartitionId};
+use thalweg_metadata::backup::{BackupChange, RestoreScope};
+use thalweg_metadata::{MetadataImage, TopicImage};
 use thalweg_proto::ApiError;
+use thalweg_types::{BrokerId, ErrorCode, PartitionId};
 
 /// The pauses between the attempts to get a complete point. Together they outlast an election.
 const RETRY_PAUSES: [Duration; 4] =
@@ -37,10 +37,9 @@ pub struct Taken {
 
 /// Takes a point. It is partial if some partitions fail in all attempts. Counts the bytes in `uploaded`.
 pub async fn take(backups: &Backups, uploaded: &AtomicU64) -> Result<Taken, ApiError> {
-    backups.check_level()?;
     let (own, parent) = find_parent(backups).await?;
     let after_parent = parent.as_ref().map_or(1, |(key, _)| key.id.0 + 1);
-    let id = PointId(backups.engine.clock.now().as_millis().max(after_parent));
+    let id = PointId(backups.context.clock.now().as_millis().max(after_parent));
     let series = match own {
         Some(series) => series,
         None => new_series(backups, id).await?,
@@ -82,7 +81,7 @@ fn check_not_restoring(image: &MetadataImage) -> Result<(), ApiError> {
 /// that its objects expire.
 async fn new_series(backups: &Backups, id: PointId) -> Result<Series, ApiError> {
     let cluster_id =
-        backups.engine.metadata.image().cluster_id().map(ToString::to_string).unwrap_or_default();
+        backups.context.metadata.image().cluster_id().map(ToString::to_string).unwrap_or_default();
     let first = *backups.runs.begun_series.lock().get_or_insert(id);
     let mut series = Series { store: backups.store()?.clone(), cluster_id, first };
     if first != id && !retried(|| series.points()).await.map_err(storage_error)?.is_empty() {
@@ -142,13 +141,6 @@ impl Attempts<'_> {
             let Some((name, reason)) = last.point.missing().next() else { break };
             tracing::debug!(name, reason, "the restore point is not complete yet");
             tokio::time::sleep(wait).await;
-            // Two brokers would give up each other's cuts.
-            if !self.backups.is_first(&self.backups.engine.metadata.image()) {
-                return Err(ApiError::new(
-                    ErrorCode::NotLeader,
-                    "another broker takes the restore points now; retry",
-                ));
-            }
             match self.attempt(Some(&last.point), STEP_TIME * number).await {
                 Ok(next) => last = Attempt { pause: last.pause.max(next.pause), ..next },
                 // A partial point keeps the uploads for the next one.

@@ -1,14 +1,16 @@
-//! Decides when points are taken and expired, and reports a point that is too old.
+//! Decides when points are taken and expired.
 
 use super::point::{self, Taken, is_cluster_restoring};
-use crate::Backups;
 use crate::peer::LONG_POLL;
+use crate::{BackupSettings, Backups};
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use thalweg_backup::{PointId, Series, expiry, listing};
-use thalweg_core::metadata::MetadataImage;
-use thalweg_partition::problems::ProblemKind;
+use thalweg_backup_format::{PointId, Series, expiry, listing};
+use thalweg_cluster_logs::problems::ProblemKind;
+use thalweg_cluster_tasks::{ClusterTask, DEFAULT_TOLERANCE, Demand, NOT_SET, TaskSpec, wait_for_image};
+use thalweg_metadata::MetadataImage;
 use thalweg_proto::{ApiError, v1};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -19,8 +21,6 @@ const RETRIES_PER_INTERVAL: u32 = 5;
 const LATE_INTERVALS: u32 = 3;
 /// The pause of expiry after the store has refused a deletion. Object Lock does that for days.
 const REFUSED_DELETION_PAUSE: Duration = Duration::from_secs(3600);
-/// The subject of the problem of a late point.
-const SUBJECT: &str = "";
 
 /// The runs of this process, each of which takes one point. A ticket is the number of a run.
 pub struct Runs {
@@ -78,8 +78,40 @@ pub async fn request(backups: &Backups, ticket: u64) -> Result<v1::CreateRestore
     }
 }
 
-/// Takes the requested points, and the scheduled ones while this is the first active broker. Never ends.
+/// Runs the cluster's task that takes the points. Never ends.
 pub async fn schedule(backups: &Backups) {
+    let task = backups.tasks.add(task_spec(&backups.settings));
+    let demand = |image: &MetadataImage| {
+        if is_scheduled(backups, image) {
+            Demand::Scheduled { success_age: age(backups, image) }
+        } else {
+            Demand::OnRequest
+        }
+    };
+    // The request for a cancelled run stays open.
+    let cancel_run = || backups.runs.state.send_modify(|state| state.started = state.finished);
+    task.run(demand, || take_points(backups, &task), cancel_run).await;
+}
+
+fn task_spec(settings: &BackupSettings) -> TaskSpec {
+    let mut flags = BTreeMap::from([("--backup".to_owned(), NOT_SET.to_owned())]);
+    if let Some(store) = &settings.store {
+        flags.insert("--backup".to_owned(), store.location.to_string());
+        flags.insert("--backup-interval".to_owned(), format!("{:?}", settings.interval.unwrap_or_default()));
+        flags.insert("--backup-retention".to_owned(), format!("{:?}", settings.retention));
+    }
+    TaskSpec {
+        name: "backups".to_owned(),
+        kind: ProblemKind::Backup,
+        consequence: "there is no recent complete restore point".to_owned(),
+        remedy: "see docs/runbooks/backup-too-old.md",
+        tolerance: settings.interval.map_or(DEFAULT_TOLERANCE, |interval| interval * LATE_INTERVALS),
+        settings: flags,
+    }
+}
+
+/// Takes the requested and the scheduled points. Never ends.
+async fn take_points(backups: &Backups, task: &ClusterTask<'_>) {
     let runs = &backups.runs;
     let mut requests = runs.state.subscribe();
     let mut next_attempt = Instant::now();
@@ -94,6 +126,7 @@ pub async fn schedule(backups: &Backups) {
         let taken = point::take(backups, &runs.uploaded_bytes).await;
         let result = taken.as_ref().map(|taken| response(runs, taken)).map_err(Clone::clone);
         log(&result);
+        task.end_attempt(&failure(&result).map_or(Ok(()), Err));
         runs.state.send_modify(|state| {
             state.finished = state.started;
             state.result = Some(result);
@@ -108,19 +141,20 @@ pub async fn schedule(backups: &Backups) {
     }
 }
 
-/// The interval, if this broker takes scheduled points now. A new cluster takes none until it has a topic, because
-/// it may be about to be restored.
-fn own_interval(backups: &Backups, image: &MetadataImage) -> Option<Duration> {
-    let interval = backups.settings.interval?;
-    let has_data = image.backup().newest_complete.is_some()
-        || image.topics().any(|topic| !topic.internal && !topic.is_restoring());
-    let is_due = backups.settings.store.is_some() && backups.is_first(image) && !is_cluster_restoring(image);
-    (is_due && has_data).then_some(interval)
+/// Whether the cluster takes scheduled points now. A new cluster takes none until it has a topic, because it may be
+/// about to be restored.
+fn is_scheduled(backups: &Backups, image: &MetadataImage) -> bool {
+    if backups.settings.store.is_none() || backups.settings.interval.is_none() || is_cluster_restoring(image)
+    {
+        return false;
+    }
+    image.backup().newest_complete.is_some()
+        || image.topics().any(|topic| !topic.internal && !topic.is_restoring())
 }
 
 /// The age of the newest complete point. `None` if there is none, or if a wrong clock has put it into the future.
 fn age(backups: &Backups, image: &MetadataImage) -> Option<Duration> {
-    let millis = backups.engine.clock.now().millis_since(image.backup().newest_complete?);
+    let millis = backups.context.clock.now().millis_since(image.backup().newest_complete?);
     // The clocks of two brokers differ a little.
     let is_future = millis < -60_000;
     (!is_future).then(|| Duration::from_millis(millis.max(0).unsigned_abs()))
@@ -129,7 +163,7 @@ fn age(backups: &Backups, image: &MetadataImage) -> Option<Duration> {
 async fn wait_until_due(backups: &Backups, not_before: Instant) {
     tokio::time::sleep_until(not_before).await;
     loop {
-        let image = backups.wait_for_image(|image| own_interval(backups, image).is_some()).await;
+        let image = wait_for_image(&backups.context, |image| is_scheduled(backups, image)).await;
         let interval = backups.settings.interval.unwrap_or_default();
         match age(backups, &image) {
             Some(age) if age < interval => tokio::time::sleep(interval - age).await,
@@ -189,42 +223,18 @@ fn failure(result: &Result<v1::CreateRestorePointResponse, ApiError>) -> Option<
 
 /// Deletes what has expired. Returns false if the store refuses that.
 async fn expire(backups: &Backups, series: &Series) -> bool {
-    // A restore may be reading the oldest point. A single wrong clock must not expire anything.
-    let is_restoring = backups.engine.metadata.image().running_restore().is_some();
-    let Some(now) = backups.engine.clock.range().filter(|_| !is_restoring) else { return true };
+    // A restore may be reading the oldest point.
+    if backups.context.metadata.image().running_restore().is_some() {
+        return true;
+    }
+    // A single wrong clock must not expire anything.
+    let Some(now) = backups.context.clock.range() else { return true };
     let retention = i64::try_from(backups.settings.retention.as_millis()).unwrap_or(i64::MAX);
     match expiry::expire(series, now.earliest.saturating_add_millis(-retention)).await {
         Ok(()) => true,
         Err(error) => {
             tracing::warn!(%error, "expired restore points could not be deleted, and stay for now");
-            !matches!(error, thalweg_backup::TierError::Refused(_))
+            !matches!(error, thalweg_backup_format::TierError::Refused(_))
         }
-    }
-}
-
-/// Reports a problem while the newest complete point is too old. Never ends.
-pub async fn watch_age(backups: &Backups) {
-    let problems = &backups.engine.problems;
-    loop {
-        backups.wait_for_image(|image| own_interval(backups, image).is_some()).await;
-        let since = Instant::now();
-        loop {
-            let image = backups.engine.metadata.snapshot();
-            let Some(interval) = own_interval(backups, &image) else { break };
-            let cause = backups.runs.state.borrow().result.as_ref().and_then(failure);
-            // After a downtime, the first run has time to end.
-            let is_excused = cause.is_none() && since.elapsed() < interval;
-            if age(backups, &image).unwrap_or_else(|| since.elapsed()) > interval * LATE_INTERVALS
-                && !is_excused
-            {
-                let cause = cause.unwrap_or_else(|| "the upload has not ended yet".to_owned());
-                let message = format!("there is no recent complete restore point: {cause}");
-                problems.set(ProblemKind::Backup, SUBJECT, message, "see docs/runbooks/backup-too-old.md");
-            } else {
-                problems.clear(ProblemKind::Backup, SUBJECT);
-            }
-            tokio::time::sleep((interval / RETRIES_PER_INTERVAL).min(Duration::from_secs(5))).await;
-        }
-        problems.clear(ProblemKind::Backup, SUBJECT);
     }
 }

@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use thalweg_backup::increment::{Uploaded, Wanted};
-use thalweg_backup::{
+use thalweg_backup_format::increment::{Uploaded, Wanted};
+use thalweg_backup_format::{
     Extent, LastBatch, MAX_OBJECT_BYTES, MAX_SHARED_BYTES, ObjectWriter, Place, PointId, Series, Store,
 };
-use thalweg_core::batch::{BatchHeader, BatchIter};
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_partition::copy;
 use thalweg_proto::ApiError;
+use thalweg_types::batch::{BatchHeader, BatchIter};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
 
 /// The size of one read of a log. Several make an object.
 const READ_BYTES: usize = 1 << 20;

@@ -2,10 +2,10 @@
 
 use super::{Fixture, due_at, pass_seconds};
 use futures_util::{StreamExt, stream};
-use thalweg_cluster_logs::testing::{client, records};
-use thalweg_core::delay::AFTER_HEADER;
+use thalweg_memory_logs::{client, records};
 use thalweg_proto::v1;
 use thalweg_proto::v1::produce_request::Payload;
+use thalweg_types::delay::AFTER_HEADER;
 
 const ALLOWED: &[(&str, &str)] = &[("delay.header.enable", "true")];
 

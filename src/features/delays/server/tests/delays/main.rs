@@ -3,6 +3,7 @@
 
 mod headers;
 mod message_ids;
+mod replace;
 mod reschedule;
 
 use std::sync::Arc;
@@ -10,16 +11,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use thalweg_cluster_logs::caller::{Access, Caller};
 use thalweg_cluster_logs::hooks::{RecordValidator, WriteHooks};
-use thalweg_cluster_logs::testing::{
-    MemoryBroker, START_TIME, client, client_denied, no_hooks, read_values, records,
-};
 use thalweg_cluster_logs::{CallFuture, ClusterLogs};
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::metadata::shards::{DELAYED_TOPIC, FIXED_SETTINGS};
 use thalweg_delays::Delays;
+use thalweg_memory_logs::{MemoryBroker, START_TIME, client, client_denied, no_hooks, read_values, records};
+use thalweg_metadata::shards::FIXED_SETTINGS;
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::internal_topics::DELAYED_TOPIC;
 
 const TOPIC: &str = "mails";
 
@@ -32,7 +32,10 @@ struct Fixture {
 
 impl Fixture {
     async fn start(settings: &[(&str, &str)]) -> Fixture {
-        let broker = MemoryBroker::start().await;
+        Fixture::on(MemoryBroker::start().await, settings)
+    }
+
+    fn on(broker: MemoryBroker, settings: &[(&str, &str)]) -> Fixture {
         broker.create_topic(TOPIC, 3, settings);
         let delays = Arc::new(Delays::new(broker.local(), no_hooks().transactions, broker.supervisor()));
         tokio::spawn(Arc::clone(&delays).watch());
@@ -87,7 +90,7 @@ fn due_at(seconds: i64, values: &[&str]) -> v1::ProduceRequest {
         topic: TOPIC.into(),
         partition: Some(0),
         payload: Some(Payload::Records(v1::RecordSet { records: records(values) })),
-        delay: Some(v1::Delay { due: Some(due), id: String::new() }),
+        delay: Some(v1::Delay { due: Some(due), ..Default::default() }),
         ..Default::default()
     }
 }

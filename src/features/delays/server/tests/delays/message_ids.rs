@@ -1,19 +1,24 @@
 //! Delayed records with message ids.
 
 use super::{Fixture, cancel_request, due_at, pass_seconds};
-use thalweg_core::message_id::ID_HEADER;
 use thalweg_proto::v1;
 use thalweg_proto::v1::produce_request::Payload;
+use thalweg_types::message_id::ID_HEADER;
 
-/// Writes records whose values are also their message ids. Returns for each whether it is a repeat.
-async fn write(fixture: &Fixture, seconds: i64, values: &[&str]) -> Vec<bool> {
+/// A write of records whose values are also their message ids.
+fn request(seconds: i64, values: &[&str]) -> v1::ProduceRequest {
     let mut request = due_at(seconds, values);
     if let Some(Payload::Records(set)) = &mut request.payload {
         for record in &mut set.records {
             record.headers.push(v1::Header::new(ID_HEADER.as_bytes(), record.value.clone()));
         }
     }
-    let response = fixture.write(request).await.unwrap();
+    request
+}
+
+/// Writes the [`request`]. Returns for each record whether it is a repeat.
+async fn write(fixture: &Fixture, seconds: i64, values: &[&str]) -> Vec<bool> {
+    let response = fixture.write(request(seconds, values)).await.unwrap();
     response.positions.iter().map(|position| position.repeat).collect()
 }
 
@@ -25,7 +30,9 @@ async fn a_new_leader_knows_the_ids_of_cancelled_and_delivered_records() {
     pass_seconds(10).await;
     fixture.broker.restart_leaderships();
     pass_seconds(2).await;
-    assert_eq!(write(&fixture, 15, &["a", "b", "c"]).await, [true, true, false]);
+    let error = fixture.write(request(5, &["a"])).await.unwrap_err();
+    assert!(error.message.contains("cancelled or replaced"), "{error}");
+    assert_eq!(write(&fixture, 15, &["b", "c"]).await, [true, false]);
     pass_seconds(10).await;
     assert_eq!(fixture.delivered().await, ["b", "c"]);
 }

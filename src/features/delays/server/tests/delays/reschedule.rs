@@ -1,10 +1,10 @@
 //! Rescheduling.
 
 use super::{Fixture, TOPIC, cancel_request, due_at, pass_seconds, with_id};
-use thalweg_cluster_logs::testing::{START_TIME, client};
-use thalweg_core::ErrorCode;
+use thalweg_memory_logs::{START_TIME, client};
 use thalweg_proto::v1::reschedule_delayed_records_request::Due;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
 
 impl Fixture {
     /// Moves records to `seconds` after the start of the test, and returns their number.

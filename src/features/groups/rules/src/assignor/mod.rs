@@ -14,21 +14,11 @@ mod same_topics;
 mod tests;
 mod uniform;
 
-use crate::{PartitionId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-use std::str::FromStr;
 use std::sync::Arc;
-
-/// A partition of a topic that is identified by its id. A topic that was created again under the same name
-/// has another id.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct TopicIdPartition {
-    /// The topic.
-    pub topic: TopicId,
-    /// The partition.
-    pub partition: PartitionId,
-}
+use thalweg_types::TopicIdPartition;
+use thalweg_types::group::Assignor;
+use thalweg_types::{PartitionId, TopicId};
 
 /// The input for one member.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -57,68 +47,18 @@ pub type Topics = BTreeMap<TopicId, TopicSpec>;
 /// The partitions of each member. A member without partitions has an empty set.
 pub type Assignment = BTreeMap<Arc<str>, BTreeSet<TopicIdPartition>>;
 
-/// An assignment strategy.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub enum Assignor {
-    /// For each topic on its own, each member gets consecutive partitions. If the number is not divisible,
-    /// the first members get one more. Topics with the same number of partitions are co-partitioned.
-    Range,
-    /// Distributes all partitions in turn, topic by topic.
-    RoundRobin,
-    /// Distributes the partitions as evenly as possible with as few moves as possible. If neither suffers, a
-    /// member gets partitions with a replica in its rack. This is Kafka's `uniform` assignor (KIP-848);
-    /// `sticky` is another name for it.
-    #[default]
-    Uniform,
-}
-
-/// There is no assignor with this name.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("there is no assignor {0:?}; use \"uniform\" (or \"sticky\"), \"range\" or \"roundrobin\"")]
-pub struct UnknownAssignor(pub String);
-
-impl Assignor {
-    /// The name, as in a group's configuration.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Assignor::Range => "range",
-            Assignor::RoundRobin => "roundrobin",
-            Assignor::Uniform => "uniform",
-        }
-    }
-
-    /// Assigns every partition of every subscribed topic.
-    pub fn assign(self, members: &Subscribers, topics: &Topics) -> Assignment {
-        match self {
-            Assignor::Range => range::assign(members, topics),
-            Assignor::RoundRobin => round_robin::assign(members, topics),
-            Assignor::Uniform => {
-                same_topics::assign(members, topics).unwrap_or_else(|| uniform::assign(members, topics))
-            }
-        }
-    }
-}
-
-impl FromStr for Assignor {
-    type Err = UnknownAssignor;
-
-    fn from_str(name: &str) -> Result<Assignor, UnknownAssignor> {
-        match name {
-            "range" => Ok(Assignor::Range),
-            "roundrobin" => Ok(Assignor::RoundRobin),
-            "uniform" | "sticky" => Ok(Assignor::Uniform),
-            _ => Err(UnknownAssignor(name.chars().take(64).collect())),
-        }
-    }
-}
-
-impl fmt::Display for Assignor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
 /// An assignment in which no member has partitions.
+/// Assigns every partition of every subscribed topic.
+pub fn assign(assignor: Assignor, members: &Subscribers, topics: &Topics) -> Assignment {
+    match assignor {
+        Assignor::Range => range::assign(members, topics),
+        Assignor::RoundRobin => round_robin::assign(members, topics),
+        Assignor::Uniform => {
+            same_topics::assign(members, topics).unwrap_or_else(|| uniform::assign(members, topics))
+        }
+    }
+}
+
 fn empty_assignment(members: &Subscribers) -> Assignment {
     members.keys().map(|id| (Arc::clone(id), BTreeSet::new())).collect()
 }

@@ -21,7 +21,11 @@ pub(super) fn assign(members: &Subscribers, topics: &Topics) -> Assignment {
 }
 
 /// The next member after `last`, in circular order, that subscribes to the topic.
-fn next_subscriber(members: &Subscribers, last: Option<&str>, topic: crate::TopicId) -> Option<Arc<str>> {
+fn next_subscriber(
+    members: &Subscribers,
+    last: Option<&str>,
+    topic: thalweg_types::TopicId,
+) -> Option<Arc<str>> {
     let behind = last.map_or(Bound::Unbounded, Bound::Excluded);
     let after = members.range::<str, _>((behind, Bound::Unbounded));
     let mut circle = after.chain(members.iter());

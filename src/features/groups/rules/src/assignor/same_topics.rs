@@ -9,12 +9,10 @@
 //!      preferably in a rack with a replica
 //! ```
 
-use super::{
-    Assignment, Subscriber, Subscribers, TopicIdPartition, TopicSpec, Topics, empty_assignment, partitions,
-};
-use crate::TopicId;
+use super::{Assignment, Subscriber, Subscribers, TopicSpec, Topics, empty_assignment, partitions};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
+use thalweg_types::{TopicId, TopicIdPartition};
 
 /// Computes the assignment; `None` if the members subscribe to different topics.
 pub(super) fn assign(members: &Subscribers, topics: &Topics) -> Option<Assignment> {

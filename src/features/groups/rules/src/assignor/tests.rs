@@ -52,14 +52,14 @@ fn check_complete(members: &Subscribers, topics: &Topics, assignment: &Assignmen
 #[test]
 fn range_assigns_consecutive_partitions() {
     let members = members(&[("a", &[1, 2]), ("b", &[1, 2]), ("c", &[2])]);
-    let got = Assignor::Range.assign(&members, &topics(&[3, 4]));
+    let got = assign(Assignor::Range, &members, &topics(&[3, 4]));
     assert_eq!(shown(&got), ["a 1:0 1:1 2:0 2:1", "b 1:2 2:2", "c 2:3"]);
 }
 
 #[test]
 fn round_robin_skips_members_without_a_subscription() {
     let members = members(&[("a", &[1, 2]), ("b", &[1]), ("c", &[1, 2])]);
-    let got = Assignor::RoundRobin.assign(&members, &topics(&[4, 3]));
+    let got = assign(Assignor::RoundRobin, &members, &topics(&[4, 3]));
     assert_eq!(shown(&got), ["a 1:0 1:3 2:1", "b 1:1", "c 1:2 2:0 2:2"]);
 }
 
@@ -74,19 +74,19 @@ fn joining_and_leaving_move_few_partitions() {
         }
     };
     let mut group = members(&[("a", &[1]), ("b", &[1])]);
-    let two = Assignor::Uniform.assign(&group, &topics);
+    let two = assign(Assignor::Uniform, &group, &topics);
     assert!(two.values().all(|got| got.len() == 3));
     held(&mut group, &two);
     group.insert(
         "c".into(),
         Subscriber { topics: Arc::new(BTreeSet::from([id(1)])), ..Subscriber::default() },
     );
-    let three = Assignor::Uniform.assign(&group, &topics);
+    let three = assign(Assignor::Uniform, &group, &topics);
     assert!(three.values().all(|got| got.len() == 2));
     assert!(["a", "b"].iter().all(|m| three[*m].is_subset(&two[*m])), "{three:?}");
     held(&mut group, &three);
     group.remove("b");
-    let after = Assignor::Uniform.assign(&group, &topics);
+    let after = assign(Assignor::Uniform, &group, &topics);
     assert!(["a", "c"].iter().all(|m| after[*m].is_superset(&three[*m])), "{after:?}");
 }
 
@@ -95,7 +95,7 @@ fn more_members_than_partitions_leave_the_others_idle() {
     let names: Vec<String> = (0..20).map(|n| format!("m{n:02}")).collect();
     let wants: Vec<(&str, &[u8])> = names.iter().map(|name| (name.as_str(), &[1u8][..])).collect();
     for assignor in [Assignor::Range, Assignor::RoundRobin, Assignor::Uniform] {
-        let got = assignor.assign(&members(&wants), &topics(&[6]));
+        let got = assign(assignor, &members(&wants), &topics(&[6]));
         assert_eq!(got.values().filter(|got| got.is_empty()).count(), 14, "{assignor}");
     }
 }
@@ -108,7 +108,7 @@ fn partitions_go_to_members_in_the_same_rack() {
     for (name, rack) in [("a", "z0"), ("b", "z1")] {
         group.get_mut(name).unwrap().rack = Some(rack.into());
     }
-    let got = Assignor::Uniform.assign(&group, &Topics::from([(id(1), spec)]));
+    let got = assign(Assignor::Uniform, &group, &Topics::from([(id(1), spec)]));
     assert_eq!(shown(&got), ["a 1:1 1:3", "b 1:0 1:2"]);
 }
 
@@ -141,15 +141,15 @@ proptest! {
     #[test]
     fn every_partition_has_one_owner_that_subscribes_to_it((members, topics) in group()) {
         for assignor in [Assignor::Range, Assignor::RoundRobin, Assignor::Uniform] {
-            let assignment = assignor.assign(&members, &topics);
+            let assignment = assign(assignor, &members, &topics);
             check_complete(&members, &topics, &assignment);
-            prop_assert_eq!(&assignment, &assignor.assign(&members, &topics), "not deterministic");
+            prop_assert_eq!(&assignment, &assign(assignor, &members, &topics), "not deterministic");
         }
     }
 
     #[test]
     fn uniform_is_even_and_sticky((members, topics) in group(), gone in 0usize..7) {
-        let first = Assignor::Uniform.assign(&members, &topics);
+        let first = assign(Assignor::Uniform, &members, &topics);
         // No single move makes the distribution more even.
         for (giver, got) in &first {
             for partition in got {
@@ -164,15 +164,15 @@ proptest! {
         for (id, member) in &mut next {
             member.held = first[id].clone();
         }
-        prop_assert_eq!(&Assignor::Uniform.assign(&next, &topics), &first);
+        prop_assert_eq!(&assign(Assignor::Uniform, &next, &topics), &first);
         // A member leaves. The result is as even as a new assignment, and the remaining members only lose
         // partitions if this is necessary.
         let leaver = next.keys().nth(gone % next.len()).cloned().unwrap();
         next.remove(&leaver);
-        let after = Assignor::Uniform.assign(&next, &topics);
+        let after = assign(Assignor::Uniform, &next, &topics);
         check_complete(&next, &topics, &after);
         let mut fresh = next.clone();
         fresh.values_mut().for_each(|member| member.held.clear());
-        prop_assert!(spread(&after) <= spread(&Assignor::Uniform.assign(&fresh, &topics)));
+        prop_assert!(spread(&after) <= spread(&assign(Assignor::Uniform, &fresh, &topics)));
     }
 }

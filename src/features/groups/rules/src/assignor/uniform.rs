@@ -11,17 +11,14 @@
 //! takes one from a third member. After step 3, no single move makes the distribution more even. The numbers
 //! of partitions of members with the same subscription differ by at most one.
 
-use super::{
-    Assignment, Subscribers, TopicIdPartition, TopicSpec, Topics, empty_assignment, partitions,
-    subscribed_topics,
-};
-use crate::TopicId;
+use super::{Assignment, Subscribers, TopicSpec, Topics, empty_assignment, partitions, subscribed_topics};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use thalweg_types::{TopicId, TopicIdPartition};
 
 pub(super) fn assign(members: &Subscribers, topics: &Topics) -> Assignment {
     let subscribed = subscribed_topics(members, topics);
-    let mut state = State::new(members, topics);
+    let mut state = AssignorState::new(members, topics);
     state.keep_current();
     for (topic, spec, _) in &subscribed {
         for partition in partitions(*topic, spec) {
@@ -35,7 +32,7 @@ pub(super) fn assign(members: &Subscribers, topics: &Topics) -> Assignment {
 }
 
 /// Members are represented by their index in the order of the ids.
-struct State<'a> {
+struct AssignorState<'a> {
     members: &'a Subscribers,
     topics: &'a Topics,
     ids: Vec<&'a Arc<str>>,
@@ -48,8 +45,8 @@ struct State<'a> {
     by_load: BTreeMap<TopicId, BTreeSet<(usize, usize)>>,
 }
 
-impl<'a> State<'a> {
-    fn new(members: &'a Subscribers, topics: &'a Topics) -> State<'a> {
+impl<'a> AssignorState<'a> {
+    fn new(members: &'a Subscribers, topics: &'a Topics) -> AssignorState<'a> {
         let mut subscribers: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
         for (at, member) in members.values().enumerate() {
             for topic in member.topics.iter().filter(|topic| topics.contains_key(topic)) {
@@ -60,7 +57,7 @@ impl<'a> State<'a> {
             .iter()
             .map(|(topic, members)| (*topic, members.iter().map(|at| (0, *at)).collect()))
             .collect();
-        State {
+        AssignorState {
             ids: members.keys().collect(),
             racks: members.values().map(|member| member.rack.as_ref()).collect(),
             has: vec![BTreeSet::new(); members.len()],
@@ -175,8 +172,8 @@ impl<'a> State<'a> {
 
     /// The partition of the topic that `giver` gives away first: preferably one that it did not have before.
     fn partition_to_give(&self, giver: usize, topic: TopicId) -> Option<TopicIdPartition> {
-        let low = TopicIdPartition { topic, partition: crate::PartitionId(i32::MIN) };
-        let high = TopicIdPartition { topic, partition: crate::PartitionId(i32::MAX) };
+        let low = TopicIdPartition { topic, partition: thalweg_types::PartitionId(i32::MIN) };
+        let high = TopicIdPartition { topic, partition: thalweg_types::PartitionId(i32::MAX) };
         let held = &self.members[self.ids[giver]].held;
         let mut mine = self.has[giver].range(low..=high).rev();
         mine.clone().find(|partition| !held.contains(partition)).or_else(|| mine.next()).copied()

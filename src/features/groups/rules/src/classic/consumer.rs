@@ -1,14 +1,11 @@
 //! The subscriptions and assignments of Kafka's classic consumers. A member can send any bytes in their place.
 
-use crate::TopicName;
-use crate::access::Reader as Owner;
-use crate::group::bytes::{Reader, put_text};
-use crate::group::records::RecordError;
-use crate::group::state::{NO_TOPIC, Subscription};
 use bytes::Bytes;
-
-/// The protocol type of consumers, and of Kafka Streams.
-pub const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
+use thalweg_types::TopicName;
+use thalweg_types::access::Reader as Owner;
+use thalweg_types::group::{NO_TOPIC, Subscription};
+use thalweg_types::shard::RecordError;
+use thalweg_types::shard::bytes::{Reader, put_text};
 
 /// Topics by name, each with some of its partitions.
 pub type NamedPartitions<'a> = Vec<(&'a str, Vec<i32>)>;

@@ -1,17 +1,18 @@
 //! Rounds: members join, the group chooses a protocol and a leader, and all learn the new generation.
 
 use super::{
-    Answer, Call, ClassicGroup, ClassicMember, ClassicRefusal, Effects, Limits, Live, Phase, protocol_bytes,
+    CallNumber, ClassicGroup, ClassicMember, ClassicRefusal, ClassicResponse, Effects, Limits, Live, Phase,
+    protocol_bytes,
 };
-use crate::group::{InstanceId, MemberId};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_types::group::{InstanceId, MemberId};
 
 /// The request of a member to take part in the next round.
 #[derive(Debug, Clone)]
-pub struct Join {
+pub struct ClassicJoinRequest {
     /// The member's id; empty if it has none yet.
     pub member_id: String,
     /// The id that a member without one gets.
@@ -29,7 +30,7 @@ pub struct Join {
     pub member: ClassicMember,
 }
 
-/// The answer to a join.
+/// The response to a join.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Joined {
     /// The number of the generation.
@@ -56,11 +57,11 @@ pub struct JoinedMember {
 }
 
 impl ClassicGroup {
-    /// Handles a join. The answer comes when the round is complete, or at once if no round is needed.
+    /// Handles a join. The response comes when the round is complete, or at once if no round is needed.
     pub fn join(
         &mut self,
-        call: Call,
-        mut join: Join,
+        call: CallNumber,
+        mut join: ClassicJoinRequest,
         limits: &Limits,
         now: Duration,
         effects: &mut Effects,
@@ -73,7 +74,7 @@ impl ClassicGroup {
         join.protocols.retain(|(name, _)| names.insert(Arc::clone(name)));
         let (id, former) = match self.admit(&join, limits, now) {
             Ok(admitted) => admitted,
-            Err(refusal) => return effects.answers.push((call, Err(refusal))),
+            Err(refusal) => return effects.responses.push((call, Err(refusal))),
         };
         let replaces = former.as_ref().is_some_and(|former| *former != id);
         let refusal =
@@ -117,19 +118,19 @@ impl ClassicGroup {
                 (joined.leader, joined.members) = (former, Vec::new());
             }
         }
-        effects.answers.push((call, Ok(Answer::Joined(joined))));
+        effects.responses.push((call, Ok(ClassicResponse::Joined(joined))));
     }
 
     /// Decides whether a member may join. Returns its id, and the id under which it is in the group so far.
     fn admit(
         &mut self,
-        join: &Join,
+        join: &ClassicJoinRequest,
         limits: &Limits,
         now: Duration,
     ) -> Result<(MemberId, Option<MemberId>), ClassicRefusal> {
         let instance = join.member.instance.as_ref();
         let (id, former) = if join.member_id.is_empty() {
-            // A broker repeats a join with the same new id if it gets no answer.
+            // A broker repeats a join with the same new id if it gets no response.
             let repeated = self.members.contains_key(&join.new_member_id).then_some(&join.new_member_id);
             (
                 join.new_member_id.clone(),
@@ -234,7 +235,7 @@ impl ClassicGroup {
         self.clear_assignments();
         effects.rounds += 1;
         for id in joined {
-            self.answer(&id, Ok(Answer::Joined(self.joined(&id))), now, effects);
+            self.respond(&id, Ok(ClassicResponse::Joined(self.joined(&id))), now, effects);
         }
     }
 

@@ -1,21 +1,21 @@
-//! Groups whose members change their protocol one by one (ADR 41).
+//! Groups whose members change their protocol one by one (design/groups.md).
 //!
 //! While a group has a member that is not classic, the coordinator assigns all partitions, and the classic
 //! consumers are members of the [`Group`] too. When the last other member has gone, they are a [`ClassicGroup`] again.
 //! In both directions the stored [`Generation`] goes last and comes first. So if a log has both, that one is complete.
 
-use super::consumer::{CONSUMER_PROTOCOL_TYPE, ConsumerAssignment, ConsumerSubscription, NamedPartitions};
+use super::consumer::{ConsumerAssignment, ConsumerSubscription, NamedPartitions};
 use super::{ClassicGroup, ClassicMember, ClassicRefusal, Effects, Generation, Live};
-use crate::group::assignor::TopicIdPartition;
-use crate::group::reconcile::Report;
-use crate::group::records::{GroupValue, MemberValue};
-use crate::group::state::Partitions;
-use crate::group::{Change, Current, Group, Member, MemberEpoch, MemberId, TopicLookup};
-use crate::{PartitionId, TopicName};
+use crate::reconcile::Report;
+use crate::records::{GroupValue, MemberValue};
+use crate::{Change, Current, Group, Member, TopicLookup};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_types::group::CONSUMER_PROTOCOL_TYPE;
+use thalweg_types::group::{MemberEpoch, MemberId, Partitions};
+use thalweg_types::{PartitionId, TopicIdPartition, TopicName};
 
 /// The partitions that exist, by the ids of their topics.
 pub fn existing(named: &NamedPartitions<'_>, topics: &(impl TopicLookup + ?Sized)) -> Partitions {
@@ -82,7 +82,7 @@ impl ClassicGroup {
         (&*self.protocol_type == CONSUMER_PROTOCOL_TYPE).then_some(changes)
     }
 
-    /// Forgets all members after [`move_into`](Self::move_into). Those that wait for an answer join again.
+    /// Forgets all members after [`move_into`](Self::move_into). Those that wait for a response join again.
     pub fn clear(&mut self, now: Duration, effects: &mut Effects) {
         self.refuse_waiting(ClassicRefusal::RebalanceInProgress, now, effects);
         *self = ClassicGroup::default();

@@ -1,5 +1,5 @@
-//! Groups with Kafka's classic protocol, as a pure state machine (ADR 41). The members compute the assignment
-//! themselves, and the coordinator does not need to understand it.
+//! Groups with Kafka's classic protocol, as a pure state machine (design/groups.md). The members compute the
+//! assignment themselves, and the coordinator does not need to understand it.
 //!
 //! ```text
 //!   Empty ─ join ─► Joining ─ all have joined, or time is over ─► Syncing ─ the leader's sync ─► Stable
@@ -15,20 +15,21 @@ mod stored;
 #[cfg(test)]
 mod tests;
 
-pub use consumer::{CONSUMER_PROTOCOL_TYPE, ConsumerAssignment, ConsumerSubscription, NamedPartitions};
-pub use join::{Join, Joined, JoinedMember};
+pub use consumer::{ConsumerAssignment, ConsumerSubscription, NamedPartitions};
+pub use join::{ClassicJoinRequest, Joined, JoinedMember};
 pub use mixed::existing;
 pub use stored::{ClassicMember, Generation};
 
-use super::{GroupState, InstanceId, MemberId};
-use crate::access::Reader;
+use super::GroupState;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_types::access::Reader;
+use thalweg_types::group::{InstanceId, MemberId};
 
-/// Names a request whose answer may come later. The caller chooses the numbers.
-pub type Call = u64;
+/// Names a request whose response may come later. The caller chooses the numbers.
+pub type CallNumber = u64;
 
 /// Why a request of a member is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,22 +52,22 @@ pub enum ClassicRefusal {
     TooLarge,
 }
 
-/// The answer to a join or a sync.
+/// The response to a join or a sync.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Answer {
+pub enum ClassicResponse {
     /// The round is complete.
     Joined(Joined),
     /// The member's assignment.
     Assigned(Bytes),
 }
 
-/// What the caller must do after a step. It stores first, and answers when that is durable.
+/// What the caller must do after a step. It stores first, and responds when that is durable.
 #[derive(Debug, Default)]
 pub struct Effects {
     /// The generation to store. `Some(None)`: the group has no members any more.
     pub store: Option<Option<Arc<Generation>>>,
-    /// The answers to send.
-    pub answers: Vec<(Call, Result<Answer, ClassicRefusal>)>,
+    /// The responses to send.
+    pub responses: Vec<(CallNumber, Result<ClassicResponse, ClassicRefusal>)>,
     /// How many rounds were completed.
     pub rounds: u64,
     /// The members that were removed because they were silent for too long.
@@ -119,10 +120,10 @@ struct Live {
     member: ClassicMember,
     /// The member's protocols with their metadata, the preferred one first.
     protocols: Vec<(Arc<str>, Bytes)>,
-    /// When its session ends, unless it waits for an answer.
+    /// When its session ends, unless it waits for a response.
     expires_at: Duration,
     /// Its join or its sync, whichever the phase collects.
-    waiting: Option<Call>,
+    waiting: Option<CallNumber>,
 }
 
 impl Live {
@@ -150,7 +151,7 @@ pub struct ClassicGroup {
     offered: BTreeMap<MemberId, Duration>,
     /// How many members have each protocol.
     support: BTreeMap<Arc<str>, usize>,
-    /// How many members wait for an answer.
+    /// How many members wait for a response.
     waiting: usize,
     bytes: usize,
     /// Nothing expires before this time. A heartbeat does not move it, so it costs the same in any group.
@@ -206,7 +207,7 @@ impl ClassicGroup {
     )]
     pub fn sync(
         &mut self,
-        call: Call,
+        call: CallNumber,
         sender: Sender<'_>,
         protocol: (&str, &str),
         assignments: Vec<(String, Bytes)>,
@@ -222,11 +223,11 @@ impl ClassicGroup {
         });
         let id = match checked {
             Ok(id) => id,
-            Err(refusal) => return effects.answers.push((call, Err(refusal))),
+            Err(refusal) => return effects.responses.push((call, Err(refusal))),
         };
         self.hold(&id, call, effects);
         if self.phase == Phase::Stable {
-            self.answer_assignment(&id, now, effects);
+            self.respond_with_assignment(&id, now, effects);
         } else if self.leader.as_ref() == Some(&id) {
             self.assign(assignments, limits, now, effects);
         }
@@ -255,7 +256,7 @@ impl ClassicGroup {
         self.phase = Phase::Stable;
         effects.store = Some(Some(Arc::new(generation)));
         for id in self.waiting_members() {
-            self.answer_assignment(&id, now, effects);
+            self.respond_with_assignment(&id, now, effects);
         }
     }
 
@@ -265,9 +266,9 @@ impl ClassicGroup {
         }
     }
 
-    fn answer_assignment(&mut self, id: &MemberId, now: Duration, effects: &mut Effects) {
+    fn respond_with_assignment(&mut self, id: &MemberId, now: Duration, effects: &mut Effects) {
         let assignment = self.members.get(id).map(|live| live.member.assignment.clone());
-        self.answer(id, Ok(Answer::Assigned(assignment.unwrap_or_default())), now, effects);
+        self.respond(id, Ok(ClassicResponse::Assigned(assignment.unwrap_or_default())), now, effects);
     }
 
     /// Handles a heartbeat. It tells the member if a round has begun.
@@ -384,7 +385,7 @@ impl ClassicGroup {
         self.members.insert(id, live);
     }
 
-    /// Removes a member. If it waits for an answer, it gets `refusal`.
+    /// Removes a member. If it waits for a response, it gets `refusal`.
     fn remove(&mut self, id: &MemberId, refusal: ClassicRefusal, effects: &mut Effects) -> Option<Live> {
         let live = self.members.remove(id)?;
         for (name, _) in &live.protocols {
@@ -398,39 +399,39 @@ impl ClassicGroup {
         }
         if let Some(call) = live.waiting {
             self.waiting -= 1;
-            effects.answers.push((call, Err(refusal)));
+            effects.responses.push((call, Err(refusal)));
         }
         self.bytes -= live.bytes();
         Some(live)
     }
 
-    /// Keeps a member's request until it can be answered. The member has given up on an earlier one.
-    fn hold(&mut self, id: &MemberId, call: Call, effects: &mut Effects) {
+    /// Keeps a member's request until it can get its response. The member has given up on an earlier one.
+    fn hold(&mut self, id: &MemberId, call: CallNumber, effects: &mut Effects) {
         let Some(live) = self.members.get_mut(id) else { return };
         match live.waiting.replace(call) {
-            Some(earlier) => effects.answers.push((earlier, Err(ClassicRefusal::RebalanceInProgress))),
+            Some(earlier) => effects.responses.push((earlier, Err(ClassicRefusal::RebalanceInProgress))),
             None => self.waiting += 1,
         }
     }
 
-    /// Answers the request for which a member waits. Its session counts from now.
-    fn answer(
+    /// Responds to the request for which a member waits. Its session counts from now.
+    fn respond(
         &mut self,
         id: &MemberId,
-        answer: Result<Answer, ClassicRefusal>,
+        response: Result<ClassicResponse, ClassicRefusal>,
         now: Duration,
         effects: &mut Effects,
     ) {
         if let Some(call) = self.members.get_mut(id).and_then(|live| live.waiting.take()) {
             self.waiting -= 1;
-            effects.answers.push((call, answer));
+            effects.responses.push((call, response));
             self.renew_session(id, now);
         }
     }
 
     fn refuse_waiting(&mut self, refusal: ClassicRefusal, now: Duration, effects: &mut Effects) {
         for id in self.waiting_members() {
-            self.answer(&id, Err(refusal), now, effects);
+            self.respond(&id, Err(refusal), now, effects);
         }
     }
 

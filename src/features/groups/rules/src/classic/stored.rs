@@ -1,15 +1,16 @@
 //! [`Generation`]: what is stored of a classic group.
 
 use super::{ClassicGroup, Live, Phase};
-use crate::Timestamp;
-use crate::access::Reader;
-use crate::group::records::GroupValue;
-use crate::group::{Change, Group, InstanceId, MemberId};
+use crate::records::GroupValue;
+use crate::{Change, Group};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_types::Timestamp;
+use thalweg_types::access::Reader;
+use thalweg_types::group::{InstanceId, MemberId};
 
 /// The result of a round: the members and their assignments.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

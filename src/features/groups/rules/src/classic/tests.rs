@@ -1,7 +1,8 @@
 use super::*;
-use crate::group::{Change, GroupId, GroupRecord};
+use crate::{Change, GroupRecord};
 use ClassicRefusal::*;
 use proptest::prelude::*;
+use thalweg_types::group::GroupId;
 
 const LIMITS: Limits = Limits {
     max_members: 10,
@@ -12,14 +13,14 @@ const LIMITS: Limits = Limits {
 const SESSION: u64 = 10;
 const REBALANCE: u64 = 60;
 
-/// A group with its clock, its log and the answers that it has given.
+/// A group with its clock, its log and the responses that it has given.
 #[derive(Default)]
 struct Rig {
     group: ClassicGroup,
     now: Duration,
-    calls: Call,
+    calls: CallNumber,
     stored: Option<Arc<Generation>>,
-    answers: BTreeMap<Call, Result<Answer, ClassicRefusal>>,
+    responses: BTreeMap<CallNumber, Result<ClassicResponse, ClassicRefusal>>,
 }
 
 fn id(text: &str) -> MemberId {
@@ -27,9 +28,9 @@ fn id(text: &str) -> MemberId {
 }
 
 /// The join of a new member with this id.
-fn new(name: &str) -> Join {
+fn new(name: &str) -> ClassicJoinRequest {
     let millis = |seconds: u64| u32::try_from(seconds * 1_000).unwrap();
-    Join {
+    ClassicJoinRequest {
         member_id: String::new(),
         new_member_id: id(name),
         confirms_member_id: false,
@@ -44,17 +45,20 @@ fn new(name: &str) -> Join {
     }
 }
 
-fn again(name: &str) -> Join {
-    Join { member_id: name.to_owned(), ..new("unused") }
+fn again(name: &str) -> ClassicJoinRequest {
+    ClassicJoinRequest { member_id: name.to_owned(), ..new("unused") }
 }
 
-fn with_instance(mut join: Join, instance: &str) -> Join {
+fn with_instance(mut join: ClassicJoinRequest, instance: &str) -> ClassicJoinRequest {
     join.member.instance = Some(InstanceId::new(instance).unwrap());
     join
 }
 
-fn with_protocols(join: Join, names: &[&str]) -> Join {
-    Join { protocols: names.iter().map(|name| ((*name).into(), Bytes::new())).collect(), ..join }
+fn with_protocols(join: ClassicJoinRequest, names: &[&str]) -> ClassicJoinRequest {
+    ClassicJoinRequest {
+        protocols: names.iter().map(|name| ((*name).into(), Bytes::new())).collect(),
+        ..join
+    }
 }
 
 fn sender(member: &str, generation: i32) -> Sender<'_> {
@@ -66,13 +70,13 @@ impl Rig {
         let mut effects = Effects::default();
         let result = step(&mut self.group, self.now, &mut effects);
         self.stored = effects.store.unwrap_or(self.stored.take());
-        for (call, answer) in effects.answers {
-            assert!(self.answers.insert(call, answer).is_none(), "call {call} is answered twice");
+        for (call, response) in effects.responses {
+            assert!(self.responses.insert(call, response).is_none(), "call {call} is answered twice");
         }
         result
     }
 
-    fn join(&mut self, join: Join) -> Call {
+    fn join(&mut self, join: ClassicJoinRequest) -> CallNumber {
         self.calls += 1;
         let call = self.calls;
         self.step(|group, now, effects| group.join(call, join, &LIMITS, now, effects));
@@ -80,13 +84,13 @@ impl Rig {
     }
 
     /// A sync. If it is the leader's, each member is assigned its own id.
-    fn sync(&mut self, member: &str, generation: i32) -> Call {
+    fn sync(&mut self, member: &str, generation: i32) -> CallNumber {
         let assignments =
             self.group.members.keys().map(|id| (id.to_string(), id.to_string().into())).collect();
         self.sync_with(member, generation, assignments)
     }
 
-    fn sync_with(&mut self, member: &str, generation: i32, assignments: Vec<(String, Bytes)>) -> Call {
+    fn sync_with(&mut self, member: &str, generation: i32, assignments: Vec<(String, Bytes)>) -> CallNumber {
         self.calls += 1;
         let call = self.calls;
         self.step(|group, now, effects| {
@@ -114,19 +118,19 @@ impl Rig {
         self.now = until;
     }
 
-    fn joined(&self, call: Call) -> &Joined {
-        match self.answers.get(&call) {
-            Some(Ok(Answer::Joined(joined))) => joined,
+    fn joined(&self, call: CallNumber) -> &Joined {
+        match self.responses.get(&call) {
+            Some(Ok(ClassicResponse::Joined(joined))) => joined,
             other => panic!("{other:?}"),
         }
     }
 
-    fn refusal(&self, call: Call) -> Option<ClassicRefusal> {
-        self.answers.get(&call)?.as_ref().err().copied()
+    fn refusal(&self, call: CallNumber) -> Option<ClassicRefusal> {
+        self.responses.get(&call)?.as_ref().err().copied()
     }
 
     /// A stable group of generation 1. Its first member leads.
-    fn stable(joins: Vec<Join>) -> Rig {
+    fn stable(joins: Vec<ClassicJoinRequest>) -> Rig {
         let mut rig = Rig::default();
         let calls = Vec::from_iter(joins.into_iter().map(|join| rig.join(join)));
         rig.wait(3);
@@ -144,15 +148,15 @@ fn members_that_start_together_need_one_round_and_get_what_the_leader_assigns() 
     rig.wait(2);
     let b = rig.join(new("b"));
     rig.wait(2);
-    assert!(rig.answers.is_empty(), "the second member has extended the wait");
+    assert!(rig.responses.is_empty(), "the second member has extended the wait");
     rig.wait(1);
     assert_eq!((rig.joined(a).generation, rig.joined(a).members.len()), (1, 2));
     assert_eq!((&rig.joined(b).leader, rig.joined(b).members.len()), (&id("a"), 0));
     let follower = rig.sync("b", 1);
     assert_eq!(rig.group.check_commit(sender("b", 1), rig.now), Err(RebalanceInProgress));
-    assert!(!rig.answers.contains_key(&follower) && rig.stored.is_none());
+    assert!(!rig.responses.contains_key(&follower) && rig.stored.is_none());
     rig.sync("a", 1);
-    assert_eq!(rig.answers[&follower], Ok(Answer::Assigned("b".into())));
+    assert_eq!(rig.responses[&follower], Ok(ClassicResponse::Assigned("b".into())));
     assert_eq!(rig.stored.as_deref(), Some(&rig.group.current()));
 }
 
@@ -170,13 +174,13 @@ fn a_member_commits_until_the_next_round_is_complete() {
 #[test]
 fn a_new_member_confirms_its_id_and_an_unused_id_delays_a_round_only_for_a_session() {
     let mut rig = Rig::stable(vec![new("a")]);
-    let asks = |name| Join { confirms_member_id: true, ..new(name) };
+    let asks = |name| ClassicJoinRequest { confirms_member_id: true, ..new(name) };
     let (b, c) = (rig.join(asks("b")), rig.join(asks("c")));
     assert_eq!([rig.refusal(b), rig.refusal(c)], [Some(MemberIdRequired); 2]);
     assert_eq!(rig.heartbeat("a", 1), Ok(()));
     let b = rig.join(again("b"));
     rig.join(again("a"));
-    assert!(!rig.answers.contains_key(&b));
+    assert!(!rig.responses.contains_key(&b));
     rig.wait(SESSION);
     assert_eq!(rig.joined(b).generation, 2);
     let late = rig.join(again("c"));
@@ -222,7 +226,8 @@ fn the_group_uses_the_common_protocol_that_most_members_prefer() {
     let joins = [("a", ["x", "y", "z"]), ("b", ["z", "y", "x"]), ("c", ["w", "y", "x"])];
     let mut rig = Rig::stable(joins.map(|(name, protocols)| with_protocols(new(name), &protocols)).to_vec());
     assert_eq!(rig.group.protocol(), "y");
-    let other_type = Join { protocol_type: "connect".into(), ..with_protocols(new("d"), &["y"]) };
+    let other_type =
+        ClassicJoinRequest { protocol_type: "connect".into(), ..with_protocols(new("d"), &["y"]) };
     for join in [with_protocols(new("d"), &["z"]), with_protocols(new("d"), &[]), other_type] {
         let call = rig.join(join);
         assert_eq!(rig.refusal(call), Some(InconsistentProtocol));
@@ -238,14 +243,15 @@ fn a_static_member_returns_without_a_round_and_fences_its_former_process() {
     assert_eq!((joined.generation, &joined.leader, joined.skip_assignment), (1, &id("a2"), true));
     assert!(rig.stored.as_ref().unwrap().members.contains_key("a2"));
     let call = rig.sync_with("a2", 1, Vec::new());
-    assert_eq!(rig.answers[&call], Ok(Answer::Assigned("a".into())));
+    assert_eq!(rig.responses[&call], Ok(ClassicResponse::Assigned("a".into())));
     let first = InstanceId::new("first").unwrap();
     assert_eq!(
         rig.group.check_commit(Sender { instance: Some(&first), ..sender("a", 1) }, rig.now),
         Err(FencedInstance)
     );
 
-    let call = rig.join(Join { can_skip_assignment: false, ..with_instance(new("a3"), "first") });
+    let call =
+        rig.join(ClassicJoinRequest { can_skip_assignment: false, ..with_instance(new("a3"), "first") });
     assert_eq!((&rig.joined(call).leader, rig.joined(call).members.len()), (&id("a2"), 0));
     assert_eq!(rig.leave(Sender { instance: Some(&first), ..sender("", -1) }), Ok(()));
     assert_eq!(rig.heartbeat("b", 1), Err(RebalanceInProgress));
@@ -263,14 +269,17 @@ fn the_next_coordinator_continues_with_the_stored_generation() {
     let mut rig = Rig { group: ClassicGroup::load(&stored, Duration::ZERO), ..Rig::default() };
     assert_eq!(rig.heartbeat("a", 1), Ok(()));
     let call = rig.sync("b", 1);
-    assert_eq!(rig.answers[&call], Ok(Answer::Assigned("b".into())));
+    assert_eq!(rig.responses[&call], Ok(ClassicResponse::Assigned("b".into())));
 }
 
 #[test]
 fn members_and_assignments_are_limited() {
     let mut rig = Rig::stable((0..10).map(|n| new(&format!("m{n}"))).collect());
     let one_more = rig.join(new("x"));
-    let large = rig.join(Join { protocols: vec![("range".into(), vec![0; 10_000].into())], ..again("m1") });
+    let large = rig.join(ClassicJoinRequest {
+        protocols: vec![("range".into(), vec![0; 10_000].into())],
+        ..again("m1")
+    });
     assert_eq!([rig.refusal(one_more), rig.refusal(large)], [Some(GroupFull); 2]);
 
     let mut rig = Rig::stable(vec![new("a")]);
@@ -290,13 +299,15 @@ fn the_partitions_of_a_consumer_are_read_from_its_assignment() {
 
 proptest! {
     #[test]
-    fn every_call_is_answered_once_and_only_with_a_stored_assignment(steps in prop::collection::vec((0..9_u8, 0..4_usize), 0..80)) {
+    fn every_call_gets_its_response_once_and_only_with_a_stored_assignment(steps in prop::collection::vec((0..9_u8, 0..4_usize), 0..80)) {
         let mut rig = Rig::default();
         for (n, (step, who)) in steps.into_iter().enumerate() {
             let member = rig.group.members.keys().chain(rig.group.offered.keys()).nth(who).map_or("gone".to_owned(), ToString::to_string);
-            let (fresh, generation, before) = (format!("m{n}"), rig.group.generation, rig.answers.clone());
+            let fresh = format!("m{n}");
+            let generation = rig.group.generation;
+            let before = rig.responses.clone();
             match step {
-                0 => drop(rig.join(Join { confirms_member_id: who > 1, ..new(&fresh) })),
+                0 => drop(rig.join(ClassicJoinRequest { confirms_member_id: who > 1, ..new(&fresh) })),
                 1 => drop(rig.join(with_instance(new(&fresh), &format!("i{who}")))),
                 2 | 3 => drop(rig.join(again(&member))),
                 4 | 5 => drop(rig.sync(&member, generation)),
@@ -306,15 +317,15 @@ proptest! {
             }
             let group = &rig.group;
             prop_assert_eq!(group.waiting, group.waiting_members().len());
-            prop_assert_eq!(group.waiting + rig.answers.len(), usize::try_from(rig.calls).unwrap());
+            prop_assert_eq!(group.waiting + rig.responses.len(), usize::try_from(rig.calls).unwrap());
             prop_assert_eq!(group.bytes, group.members.values().map(Live::bytes).sum::<usize>());
-            let is_assigned = |(call, answer): (&Call, &Result<Answer, _>)| !before.contains_key(call) && matches!(answer, Ok(Answer::Assigned(_)));
-            if rig.answers.iter().any(is_assigned) {
+            let is_assigned = |(call, response): (&CallNumber, &Result<ClassicResponse, _>)| !before.contains_key(call) && matches!(response, Ok(ClassicResponse::Assigned(_)));
+            if rig.responses.iter().any(is_assigned) {
                 prop_assert_eq!(rig.stored.as_deref(), Some(&group.current()));
             }
         }
         rig.wait(10 * REBALANCE);
-        prop_assert_eq!((rig.group.size(), rig.answers.len() as u64, rig.stored), (0, rig.calls, None));
+        prop_assert_eq!((rig.group.size(), rig.responses.len() as u64, rig.stored), (0, rig.calls, None));
     }
 }
 

@@ -18,7 +18,7 @@ struct SentCommit {
 enum Step {
     Start(u8, Option<u8>),
     Beat(u8),
-    LostAnswer(u8),
+    LostResponse(u8),
     Leave(u8),
     LeaveForNow(u8),
     /// The member's session expires.
@@ -35,7 +35,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         3 => (who.clone(), instance).prop_map(|(who, instance)| Step::Start(who, instance)),
         8 => who.clone().prop_map(Step::Beat),
-        1 => who.clone().prop_map(Step::LostAnswer),
+        1 => who.clone().prop_map(Step::LostResponse),
         1 => who.clone().prop_map(Step::Leave),
         2 => who.clone().prop_map(Step::LeaveForNow),
         1 => who.clone().prop_map(Step::Expire),
@@ -67,12 +67,12 @@ impl LateCommits {
             Step::Replace(who, instance) => {
                 self.start(&name(who), InstanceId::new(&format!("i{instance}")).ok(), true);
             }
-            Step::Beat(who) | Step::LostAnswer(who) => {
+            Step::Beat(who) | Step::LostResponse(who) => {
                 let id = member(&name(who));
                 let Some(before) = self.group.processes.get(&id).cloned() else { return };
                 if self.group.beat(&name(who)).is_err() {
                     self.group.processes.remove(&id);
-                } else if matches!(step, Step::LostAnswer(_)) {
+                } else if matches!(step, Step::LostResponse(_)) {
                     let now = self.group.processes[&id].has.clone();
                     let has = before.has.intersection(&now).copied().collect();
                     self.group.processes.insert(id, Process { has, ..before });

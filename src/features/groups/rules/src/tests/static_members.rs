@@ -1,7 +1,7 @@
 //! Tests of static members whose processes restart.
 
 use super::*;
-use crate::group::assignor::Assignor;
+use thalweg_types::group::Assignor;
 
 fn process(instance: &str) -> Process {
     Process { instance: Some(InstanceId::new(instance).unwrap()), ..Process::default() }

@@ -2,7 +2,7 @@
 //! any more.
 
 use super::*;
-use crate::topic_changes::KnownTopic;
+use thalweg_types::topic_changes::KnownTopic;
 
 const DAY: i64 = 24 * 3600 * 1000;
 

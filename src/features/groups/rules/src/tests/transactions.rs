@@ -1,10 +1,10 @@
 //! Tests of offsets that are part of transactions.
 
 use super::*;
-use crate::group::PendingOffset;
-use crate::topic_changes::KnownTopic;
-use crate::transaction::{EndMarker, Outcome};
-use crate::{ProducerEpoch, ProducerId};
+use crate::PendingOffset;
+use thalweg_types::topic_changes::KnownTopic;
+use thalweg_types::transaction::{EndMarker, Outcome};
+use thalweg_types::{ProducerEpoch, ProducerId};
 
 fn offset_of(id: u8, offset: i64) -> CommittedOffset {
     let beginning = CommittedOffset::beginning_of(TopicId([id; 16]), Timestamp(5));

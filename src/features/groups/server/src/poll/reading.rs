@@ -3,6 +3,7 @@
 use super::{PollLimits, Polling, ReadResult, partition_error};
 use crate::check;
 use crate::cursor::{NO_OFFSET, UNRESOLVED};
+use crate::filter::decode_matching;
 use crate::options::Reset;
 use crate::start_offsets::{self, LEADER_TIMEOUT, NamedPartition};
 use crate::watches::{Owner, Watch};
@@ -16,10 +17,9 @@ use thalweg_cluster_logs::logs::{
     ReadSource,
 };
 use thalweg_cluster_logs::{Logs, decode};
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset, Retriable};
 use thalweg_proto::v1::partition_data::Data;
 use thalweg_proto::{ApiError, Detail, v1};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, Retriable, TopicIdPartition};
 use tokio::time::Instant;
 
 /// The bytes to fetch for each requested record. Records beyond the requested number are fetched for nothing.
@@ -217,6 +217,7 @@ impl Polling<'_> {
             partitions,
             isolation,
             source: ReadSource::Nearest,
+            with_redriven_jobs: false,
             min_bytes: bytes.min(wanted.min_bytes as usize),
             max_bytes: bytes,
             max_wait,
@@ -243,7 +244,7 @@ impl Polling<'_> {
             biased;
             // Check this first. When the broker stops, a fetch returns at once without data, and the loop
             // would repeat it again and again.
-            () = self.groups.context.shutdown.triggered() => Err(thalweg_partition::errors::shutting_down()),
+            () = self.groups.context.shutdown.triggered() => Err(thalweg_cluster_logs::errors::shutting_down()),
             fetched = &mut fetching => Ok(Waited::Fetched(fetched)),
             changed = self.hold_heartbeats(wanted.until) => changed.map(Waited::Changed),
             Some(()) = OptionFuture::from(news) => Ok(Waited::News),
@@ -330,11 +331,9 @@ impl Polling<'_> {
             let batches = read.bytes;
             let last_leader_epoch = read.last_epoch.map(LeaderEpoch::get);
             let size = batches.len();
-            // A client that commits by itself must learn that its position has moved, also without records.
             let from = state.next;
-            let is_news = |next: i64| next > from && self.cursor.auto_commit.is_none();
             let wants_plain_records = self.cursor.format != v1::RecordFormat::Batches as i32;
-            let data = if wants_plain_records {
+            let (is_empty, data) = if wants_plain_records {
                 let selection = decode::RecordSelection {
                     from: Offset(state.next),
                     until: None,
@@ -342,11 +341,17 @@ impl Polling<'_> {
                     max_records: records,
                     max_inflated_bytes: self.groups.context.config.limits.max_inflated_bytes,
                 };
-                let decoded = match decode::decode(&batches, selection, &mut scratch) {
+                let decoded = match decode_matching(
+                    self.filter.as_ref(),
+                    topic.name.as_str(),
+                    &batches,
+                    selection,
+                    &mut scratch,
+                )
+                .await
+                {
                     Ok(decoded) => decoded,
                     Err(error) => {
-                        let message = format!("a stored batch cannot be read: {error}");
-                        let error = ApiError::new(ErrorCode::StorageError, message);
                         found.partitions.push(partition_error(&topic.name, at, &error));
                         continue;
                     }
@@ -356,26 +361,29 @@ impl Polling<'_> {
                     if decoded.is_complete { read.next_offset.get() } else { decoded.next_offset.get() };
                 state.leader_epoch = last_leader_epoch.unwrap_or(-1);
                 self.skipped.extend(read.lost.into_iter().filter(|gap| gap.next_offset <= state.next));
-                if decoded.records.is_empty() && !is_news(state.next) {
-                    continue;
-                }
                 // Decompressed records take memory in addition to the fetched data.
                 found.charge.grow(decoded.bytes.saturating_sub(size));
                 records = records.saturating_sub(decoded.records.len() as u64);
                 bytes = bytes.saturating_sub(decoded.bytes);
-                Data::Records(v1::RecordSet { records: decoded.records })
+                (decoded.records.is_empty(), Data::Records(v1::RecordSet { records: decoded.records }))
             } else {
                 state.next = read.next_offset.get();
                 state.leader_epoch = last_leader_epoch.unwrap_or(-1);
                 self.skipped.extend(read.lost);
-                if batches.is_empty() && !is_news(state.next) {
-                    continue;
-                }
                 records = records.saturating_sub(decode::count_records(&batches));
                 bytes = bytes.saturating_sub(size);
-                Data::RecordBatches(batches)
+                (batches.is_empty(), Data::RecordBatches(batches))
             };
-            self.cursor.rotation = self.cursor.rotation.wrapping_add(1);
+            let has_moved = state.next > from;
+            // Skipped records count too, or a long run of them would keep the other partitions waiting.
+            if has_moved || !is_empty {
+                self.cursor.rotation = self.cursor.rotation.wrapping_add(1);
+            }
+            // A client that commits by itself must learn that its position has moved, also without records.
+            let is_news = has_moved && self.cursor.auto_commit.is_none();
+            if is_empty && !is_news {
+                continue;
+            }
             found.partitions.push(v1::PartitionData {
                 topic: name,
                 partition: index.get(),

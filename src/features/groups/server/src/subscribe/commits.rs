@@ -2,9 +2,8 @@
 //! another. Waiting commits are merged into one call.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use thalweg_core::group::MemberEpoch;
-use thalweg_core::group::state::Partitions;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::group::{MemberEpoch, Partitions};
 
 /// The most offsets in one call.
 const MAX_OFFSETS: usize = 10_000;
@@ -193,8 +192,7 @@ pub fn failure(key: Key, error: &v1::Error) -> v1::CommitResult {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::group::assignor::TopicIdPartition;
-    use thalweg_core::{ErrorCode, PartitionId, TopicId};
+    use thalweg_types::{ErrorCode, PartitionId, TopicId, TopicIdPartition};
 
     fn offset(partition: i32, offset: i64) -> v1::OffsetToCommit {
         v1::OffsetToCommit { topic: "t".into(), partition, offset, ..Default::default() }

@@ -9,7 +9,7 @@ mod start_positions;
 use super::CheckedStart;
 use super::commits::CommitQueue;
 use super::partitions::MemberPartitions;
-use super::progress::Progress;
+use super::progress::UnprocessedRecords;
 use crate::Groups;
 use crate::options::Options;
 use crate::start_offsets::{NamedPartition, Start};
@@ -21,14 +21,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::relay::{Relay, Skips};
-use thalweg_core::MetadataVersion;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::member::{Membership, Timeouts};
-use thalweg_core::group::positions::Positions;
-use thalweg_core::group::state::Partitions;
-use thalweg_core::group::timeouts::DEFAULT_SESSION_TIMEOUT;
 use thalweg_proto::v1::subscribe_response::Event as ClientEvent;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::group::Partitions;
+use thalweg_types::group::member::{Membership, Timeouts};
+use thalweg_types::group::positions::Positions;
+use thalweg_types::group::timeouts::DEFAULT_SESSION_TIMEOUT;
+use thalweg_types::{MetadataVersion, TopicIdPartition};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -78,7 +77,7 @@ pub struct StreamMember {
     relay: Relay,
     partitions: MemberPartitions,
     positions: Positions<TopicIdPartition>,
-    progress: Progress,
+    progress: UnprocessedRecords,
     commits: CommitQueue,
     committing: Option<Committing>,
     // The number of commit calls so far.
@@ -136,7 +135,7 @@ impl StreamMember {
             relay,
             partitions: MemberPartitions::default(),
             positions: Positions::default(),
-            progress: Progress::default(),
+            progress: UnprocessedRecords::default(),
             commits: CommitQueue::default(),
             committing: None,
             commits_sent: 0,

@@ -23,15 +23,18 @@ use member::StreamMember;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::caller::Caller;
+use thalweg_cluster_logs::errors;
 use thalweg_cluster_logs::stream::{MessageStream, Stopping};
-use thalweg_core::ErrorCode;
-use thalweg_partition::errors;
 use thalweg_proto::v1::subscribe_request::Command;
+use thalweg_proto::v1::subscribe_response::Event;
 use thalweg_proto::{ApiError, v1};
+use thalweg_runtime::byte_budget::{ByteBudget, Charge};
+use thalweg_types::ErrorCode;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
+use tonic_prost::prost::Message;
 
 /// Messages that may wait for the transport.
 const QUEUED_MESSAGES: usize = 2;
@@ -42,7 +45,9 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The default size of one message in bytes.
 const DEFAULT_CHUNK_BYTES: u32 = 1024 * 1024;
 
-type Out = mpsc::Sender<Result<v1::SubscribeResponse, Status>>;
+/// A message that waits for the transport, with its memory.
+type Queued = Result<(v1::SubscribeResponse, Charge), Status>;
+type Out = mpsc::Sender<Queued>;
 
 /// Serves one stream of this client.
 pub fn serve(
@@ -67,7 +72,7 @@ pub fn serve(
             let _ = tokio::time::timeout(FLUSH_TIMEOUT, out.send(Err(status))).await;
         }
     });
-    ReceiverStream::new(answers).boxed()
+    ReceiverStream::new(answers).map(|queued: Queued| queued.map(|(message, _charge)| message)).boxed()
 }
 
 async fn run(
@@ -99,7 +104,7 @@ async fn run(
         member.advance();
         if let Some(ended) = member.take_end() {
             drop(room);
-            send_remaining(out, &mut member).await;
+            send_remaining(out, &mut member, &groups.context.answers).await;
             return ended.map_err(Status::from);
         }
         if room.is_some()
@@ -107,7 +112,7 @@ async fn run(
             && let Some(permit) = room.take()
         {
             let permit: mpsc::Permit<'_, _> = permit;
-            permit.send(Ok(v1::SubscribeResponse { event: Some(event) }));
+            permit.send(Ok(charged(event, &groups.context.answers)));
             continue;
         }
         let can_read = member.has_room();
@@ -182,10 +187,16 @@ async fn next_command(
     received
 }
 
-async fn send_remaining(out: &Out, member: &mut StreamMember) {
+fn charged(event: Event, budget: &Arc<ByteBudget>) -> (v1::SubscribeResponse, Charge) {
+    let message = v1::SubscribeResponse { event: Some(event) };
+    let charge = budget.charge(message.encoded_len());
+    (message, charge)
+}
+
+async fn send_remaining(out: &Out, member: &mut StreamMember, budget: &Arc<ByteBudget>) {
     let until = Instant::now() + FLUSH_TIMEOUT;
     while let Some(event) = member.next_event() {
-        let message = Ok(v1::SubscribeResponse { event: Some(event) });
+        let message = Ok(charged(event, budget));
         if !matches!(tokio::time::timeout_at(until, out.send(message)).await, Ok(Ok(()))) {
             return;
         }

@@ -2,11 +2,10 @@
 
 use crate::start_offsets;
 use std::collections::{BTreeMap, HashMap, HashSet};
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::state::Partitions;
-use thalweg_core::metadata::MetadataImage;
-use thalweg_core::{PartitionId, TopicName};
+use thalweg_metadata::MetadataImage;
 use thalweg_proto::v1;
+use thalweg_types::group::Partitions;
+use thalweg_types::{PartitionId, TopicIdPartition, TopicName};
 
 /// The most names of deleted partitions that are remembered. Beyond it all are forgotten.
 const MAX_DELETED: usize = 100_000;
@@ -175,7 +174,7 @@ impl MemberPartitions {
             if !topic.topic.is_empty() {
                 return self.find(&topic.topic, index);
             }
-            let topic = thalweg_core::TopicId(topic.topic_id.as_ref().try_into().ok()?);
+            let topic = thalweg_types::TopicId(topic.topic_id.as_ref().try_into().ok()?);
             let at = TopicIdPartition { topic, partition: PartitionId(index) };
             self.partitions.contains_key(&at).then_some(at)
         };
@@ -196,6 +195,11 @@ impl MemberPartition {
     /// Whether the client can have read up to this offset in the current assignment.
     pub fn may_commit(&self, offset: i64) -> bool {
         self.is_announced && self.first_offset.is_none_or(|first_offset| offset >= first_offset)
+    }
+
+    /// Whether the client has sought, and nothing has been read since.
+    pub fn is_at_seek_target(&self) -> bool {
+        self.first_offset.is_none() && self.epoch.is_none()
     }
 
     /// Whether the client knows at which offset the partition is read.

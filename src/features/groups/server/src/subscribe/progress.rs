@@ -15,16 +15,16 @@
 //! - Other commands do not count.
 
 use std::collections::{BTreeSet, VecDeque};
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::positions::Position;
 use thalweg_proto::v1;
+use thalweg_types::TopicIdPartition;
+use thalweg_types::group::positions::Position;
 
 /// The most messages that are remembered one by one. Beyond it the older ones are merged.
 const MAX_REMEMBERED: usize = 4096;
 
 /// What was sent on one stream and is not processed yet.
 #[derive(Debug, Default)]
-pub struct Progress {
+pub struct UnprocessedRecords {
     unprocessed: VecDeque<Sent>,
     // Totals since the stream began.
     messages: u64,
@@ -54,7 +54,7 @@ struct Sent {
     done: Vec<Processed>,
 }
 
-impl Progress {
+impl UnprocessedRecords {
     /// Whether the client is still working on records: they are not processed, and the client has sent no
     /// command since they were sent. For a client with exact counts, only the count matters.
     pub fn is_client_working(&self) -> bool {
@@ -171,7 +171,7 @@ impl Progress {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thalweg_core::{Offset, PartitionId, TopicId};
+    use thalweg_types::{Offset, PartitionId, TopicId};
 
     fn p(n: i32) -> TopicIdPartition {
         TopicIdPartition { topic: TopicId([1; 16]), partition: PartitionId(n) }
@@ -185,8 +185,8 @@ mod tests {
         v1::FetchStreamCredit { bytes, records }
     }
 
-    fn sent(count: i64) -> Progress {
-        let mut progress = Progress::default();
+    fn sent(count: i64) -> UnprocessedRecords {
+        let mut progress = UnprocessedRecords::default();
         assert_eq!(progress.credit(credit(1000, None)), []);
         (1..=count).for_each(|n| progress.sent(p(0), to(n * 10), 100, 10));
         progress
@@ -243,7 +243,7 @@ mod tests {
 
     #[test]
     fn errors_count_as_messages() {
-        let mut progress = Progress::default();
+        let mut progress = UnprocessedRecords::default();
         progress.sent_without_records();
         progress.sent(p(0), to(10), 100, 10);
         progress.sent_without_records();

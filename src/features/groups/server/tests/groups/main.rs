@@ -4,16 +4,16 @@
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use thalweg_cluster_logs::testing::{MemoryBroker, append_values, client, client_denied, no_hooks};
-use thalweg_coordination::testing::from_fn;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::{ErrorCode, TopicId};
+use thalweg_coordinator_client::testing::from_fn;
 use thalweg_groups::Groups;
+use thalweg_memory_logs::{MemoryBroker, append_values, client, client_denied, no_hooks};
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1::partition_data::Data;
 use thalweg_proto::v1::reset_offsets_request::To;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::{ErrorCode, TopicId};
 
 const GROUP: &str = "billing";
 const TOPIC: &str = "orders";
@@ -72,7 +72,7 @@ impl Fixture {
         let group = Arc::new(Mutex::new(group));
         let shared = Arc::clone(&group);
         let coordinators =
-            from_fn(broker.local().context(), move |call| Ok(shared.lock().reply(topic_id, call)));
+            from_fn(broker.local().context.clone(), move |call| Ok(shared.lock().reply(topic_id, call)));
         let groups = Groups::new(broker.local(), logs, coordinators, no_hooks().transactions);
         Fixture { groups, group, _broker: broker }
     }
@@ -130,7 +130,7 @@ async fn a_reset_commits_an_offset_within_the_log() {
         (position(v1::OffsetSpec::Timestamp, i64::MAX), 5),
         (position(v1::OffsetSpec::Timestamp, 1), 0),
         (To::Offset(2), 2),
-        (To::Offset(99), 5),
+        (To::ShiftBy(99), 5),
         (To::ShiftBy(-2), 3),
         (To::ShiftBy(-99), 0),
     ];
@@ -139,6 +139,14 @@ async fn a_reset_commits_an_offset_within_the_log() {
         assert_eq!(result.after, expected, "{to:?}");
         assert_eq!(fixture.committed(), Some(expected), "{to:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reset_to_an_offset_beyond_the_end_is_refused() {
+    let fixture = Fixture::start(Group { members: 0, committed: Some(1) }).await;
+    let error = fixture.reset(reset_to(To::Offset(6))).await.unwrap_err();
+    assert_eq!(error.code, ErrorCode::OffsetOutOfRange);
+    assert_eq!(fixture.committed(), Some(1));
 }
 
 #[tokio::test(start_paused = true)]
@@ -204,4 +212,72 @@ async fn a_poll_continues_at_its_cursor_and_can_be_repeated() {
         let second = fixture.poll_three(&joined.member_id, &first.cursor).await;
         assert_eq!(values(&second), ["d", "e"]);
     }
+}
+
+/// The replies of a coordinator whose group reads two partitions, and wants the value `wanted`.
+fn reply_with_filter(topic_id: TopicId, call: Call) -> Reply {
+    match call {
+        Call::Heartbeat(_) => {
+            let topic_id = topic_id.0.to_vec().into();
+            let topic = v1::TopicPartitions { topic_id, partitions: vec![0, 1], ..only_partition() };
+            Reply::Heartbeat(v1::HeartbeatResponse {
+                member_epoch: 1,
+                assignment: Some(v1::AssignedPartitions { topics: vec![topic] }),
+                filter: "value=wanted".into(),
+                ..Default::default()
+            })
+        }
+        Call::CommitOffsets(request) => {
+            let result = |offset: &v1::OffsetToCommit| v1::CommitResult {
+                topic: TOPIC.into(),
+                partition: offset.partition,
+                error: None,
+            };
+            let results = request.offsets.iter().map(result).collect();
+            Reply::CommitOffsets(v1::CommitOffsetsResponse { results })
+        }
+        other => Group::default().reply(topic_id, other),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn skipped_records_do_not_keep_other_partitions_waiting() {
+    let broker = MemoryBroker::start().await;
+    let topic_id = broker.create_topic(TOPIC, 2, &[]);
+    let logs = broker.logs(no_hooks());
+    // Each of these fills the read of a poll.
+    let skipped = "x".repeat(100 << 10);
+    for _ in 0..10 {
+        append_values(&*logs, TOPIC, 0, &[&skipped]).await;
+    }
+    append_values(&*logs, TOPIC, 1, &["wanted"]).await;
+    let coordinators =
+        from_fn(broker.local().context.clone(), move |call| Ok(reply_with_filter(topic_id, call)));
+    let groups = Groups::new(broker.local(), logs, coordinators, no_hooks().transactions);
+    let options = v1::MemberOptions {
+        group_id: GROUP.into(),
+        subscription: Some(v1::GroupSubscription { topics: vec![TOPIC.into()], ..Default::default() }),
+        offset_reset: v1::OffsetReset::Earliest.into(),
+        auto_commit_interval_ms: Some(5_000),
+        ..Default::default()
+    };
+    let joined = groups.join(&client(), v1::JoinRequest { options: Some(options) }).await.unwrap();
+
+    let mut request = v1::PollRequest {
+        group_id: GROUP.into(),
+        member_id: joined.member_id,
+        cursor: joined.cursor,
+        max_records: Some(1),
+        max_wait_ms: Some(0),
+        ..Default::default()
+    };
+    let mut found = Vec::new();
+    for _ in 0..3 {
+        let (response, _) = groups.poll(&client(), request.clone()).await.unwrap();
+        if !response.partitions.is_empty() {
+            found.extend(values(&response));
+        }
+        request.cursor = response.cursor;
+    }
+    assert_eq!(found, ["wanted"]);
 }

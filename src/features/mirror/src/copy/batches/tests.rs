@@ -1,7 +1,7 @@
 use super::*;
-use thalweg_core::batch::{BatchBuilder, ProducerStamp, Retained, placed};
-use thalweg_core::compression::Compression;
-use thalweg_core::{ProducerEpoch, Timestamp};
+use thalweg_types::batch::{BatchBuilder, ProducerStamp, Retained, placed};
+use thalweg_types::compression::Compression;
+use thalweg_types::{ProducerEpoch, Timestamp};
 
 const EPOCH: LeaderEpoch = LeaderEpoch(3);
 

@@ -1,24 +1,23 @@
 //! What a queue remembers about records with a dead letter.
 
 use super::*;
-use crate::metadata::features::REDRIVE_LEVEL;
 
-const LETTERS: TopicIdPartition = TopicIdPartition { topic: TopicId([2; 16]), partition: PartitionId(0) };
+const DEAD_LETTERS: TopicIdPartition =
+    TopicIdPartition { topic: TopicId([2; 16]), partition: PartitionId(0) };
 const ALL: Range<i64> = 0..i64::MAX;
 
 fn record(offset: i64) -> Place {
     Place { at: AT, offset }
 }
 
-fn letter(offset: i64) -> Place {
-    Place { at: LETTERS, offset }
+fn dead_letter(offset: i64) -> Place {
+    Place { at: DEAD_LETTERS, offset }
 }
 
 impl World {
-    /// A queue at this feature level whose records are all dead and copied.
-    fn with_letters(count: i64, level: u16) -> World {
+    /// A queue whose records are all dead and copied.
+    fn with_dead_letters(count: i64) -> World {
         let mut world = World::new(&[]);
-        world.queue.set_feature_level(level);
         world.configure(&[(DEAD_LETTER_TOPIC, "failed")]).unwrap();
         world.append(vec![None; count as usize]);
         world.deliver_all(Outcome::Reject(""));
@@ -55,13 +54,13 @@ impl World {
 }
 
 #[test]
-fn the_fate_of_a_letter_outlives_its_record() {
+fn the_fate_of_a_dead_letter_outlives_its_record() {
     use Fate::{Dead, Ended, Retried};
-    let mut world = World::with_letters(5, REDRIVE_LEVEL);
+    let mut world = World::with_dead_letters(5);
     world.queue.retry_dead(AT, 1..2, world.now);
     world.deliver_all(Outcome::Accept);
     assert_eq!(world.queue.discard_dead(AT, 2..3, world.now), 1);
-    world.queue.redriven(letter(3), Some(record(3)), world.now);
+    world.queue.redriven(dead_letter(3), Some(record(3)), world.now);
     world.queue.retry_dead(AT, 4..5, world.now);
     assert_eq!(world.fates(0..5), [Dead, Ended, Ended, Ended, Retried]);
 
@@ -70,54 +69,54 @@ fn the_fate_of_a_letter_outlives_its_record() {
     world.reload();
     assert!(world.dead().is_empty());
     assert_eq!(world.fates(0..5), [Dead, Ended, Ended, Ended, Dead], "the retry has not run");
-    assert_eq!(world.queue.only_in_letters(AT, &ALL), 2);
+    assert_eq!(world.queue.only_in_dead_letters(AT, &ALL), 2);
     assert_eq!(world.queue.discard_dead(AT, ALL, world.now), 2);
     assert_eq!(world.fates(0..5), [Ended; 5]);
 }
 
 #[test]
 fn records_beyond_the_list_stay_dead_and_those_beyond_the_memory_are_unknown() {
-    let mut world = World::with_letters(MAX_DEAD_RANGES as i64 + 500, REDRIVE_LEVEL);
+    let mut world = World::with_dead_letters(MAX_DEAD_RANGES as i64 + 500);
     world.reload();
-    assert_eq!(world.queue.only_in_letters(AT, &ALL), 500);
-    assert!(!world.queue.limit_letters(100));
+    assert_eq!(world.queue.only_in_dead_letters(AT, &ALL), 500);
+    assert!(!world.queue.limit_dead_letters(100));
     assert_eq!(world.fates(0..500), [Fate::Dead; 500]);
 
-    assert!(world.queue.limit_letters(10));
+    assert!(world.queue.limit_dead_letters(10));
     world.reload();
     assert_eq!(world.fates(499..501), [Fate::Unknown, Fate::Dead]);
 }
 
 #[test]
 fn a_retry_leaves_claimed_records_to_their_redrive() {
-    let mut world = World::with_letters(3, REDRIVE_LEVEL);
+    let mut world = World::with_dead_letters(3);
     world.queue.claim(record(1));
     world.reload();
     assert_eq!(world.queue.retry_dead(AT, ALL, world.now), 2);
-    assert_eq!(world.queue.only_in_letters(AT, &ALL), 1);
+    assert_eq!(world.queue.only_in_dead_letters(AT, &ALL), 1);
     world.queue.unclaim(record(1));
     assert_eq!(world.queue.retry_dead(AT, ALL, world.now), 1);
 }
 
 #[test]
-fn no_cut_off_write_of_a_redrive_lets_a_record_run_twice_or_stay_claimed_without_its_letter() {
+fn no_cut_off_write_of_a_redrive_lets_a_record_run_twice_or_stay_claimed_without_its_dead_letter() {
     for kept in 0..6 {
-        let mut world = World::with_letters(1, REDRIVE_LEVEL);
+        let mut world = World::with_dead_letters(1);
         world.queue.claim(record(0));
         world.run();
         let before = world.stored.len();
-        world.queue.redriven(letter(0), Some(record(0)), world.now);
+        world.queue.redriven(dead_letter(0), Some(record(0)), world.now);
         world.run();
         world.stored.truncate(before + kept);
         world.fail_over();
         assert_eq!(world.queue.retry_dead(AT, ALL, world.now), 0);
-        assert!(world.fates(0..1) == [Fate::Ended] || !world.queue.is_handled(letter(0)));
+        assert!(world.fates(0..1) == [Fate::Ended] || !world.queue.is_handled(dead_letter(0)));
     }
 }
 
 #[test]
-fn a_reset_keeps_the_letters_before_its_offset_dead() {
-    let mut world = World::with_letters(2, REDRIVE_LEVEL);
+fn a_reset_keeps_the_dead_letters_before_its_offset_dead() {
+    let mut world = World::with_dead_letters(2);
     world.queue.reset(AT, 1, world.now);
     assert_eq!(world.fates(0..2), [Fate::Dead, Fate::Retried]);
     world.run();
@@ -126,13 +125,13 @@ fn a_reset_keeps_the_letters_before_its_offset_dead() {
 }
 
 #[test]
-fn the_next_redrive_begins_at_the_first_letter_that_is_still_needed() {
-    let mut world = World::with_letters(0, REDRIVE_LEVEL);
-    assert_eq!(world.queue.pass_letters(LETTERS, 0..2), 2);
-    assert_eq!(world.queue.pass_letters(LETTERS, 3..9), 2);
-    world.queue.redriven(letter(3), None, world.now);
+fn the_next_redrive_begins_at_the_first_dead_letter_that_is_still_needed() {
+    let mut world = World::with_dead_letters(0);
+    assert_eq!(world.queue.pass_dead_letters(DEAD_LETTERS, 0..2), 2);
+    assert_eq!(world.queue.pass_dead_letters(DEAD_LETTERS, 3..9), 2);
+    world.queue.redriven(dead_letter(3), None, world.now);
     world.reload();
-    assert_eq!([1, 2, 3].map(|offset| world.queue.is_handled(letter(offset))), [true, false, true]);
+    assert_eq!([1, 2, 3].map(|offset| world.queue.is_handled(dead_letter(offset))), [true, false, true]);
 
     let deletion = std::mem::take(&mut world.queue).into_deletion();
     world.store(deletion);
@@ -140,19 +139,18 @@ fn the_next_redrive_begins_at_the_first_letter_that_is_still_needed() {
 }
 
 #[test]
-fn after_an_upgrade_only_the_letters_of_deleted_records_are_unknown() {
-    let mut world = World::with_letters(3, REDRIVE_LEVEL - 1);
+fn in_a_log_without_marks_only_the_dead_letters_of_deleted_records_are_unknown() {
+    let mut world = World::with_dead_letters(3);
     world.queue.retry_dead(AT, 1..2, world.now);
     world.deliver_all(Outcome::Accept);
     world.log.start = 1;
     world.append([None]);
-    for (key, value) in &world.stored {
-        assert!(!matches!(
-            QueueRecord::decode(key, value.as_deref()).unwrap().change,
-            QueueChange::Marks(..)
-        ));
-    }
-    world.reload();
+    world.run();
+    world.stored.retain(|(key, value)| {
+        let record = QueueRecord::decode(key, value.as_deref()).unwrap();
+        !matches!(record.change, QueueChange::Marks(..))
+    });
+    world.fail_over();
     world.log.start = 3;
     world.reload();
     assert_eq!(world.fates(0..3), [Fate::Unknown, Fate::Ended, Fate::Dead]);
@@ -160,7 +158,7 @@ fn after_an_upgrade_only_the_letters_of_deleted_records_are_unknown() {
 
 #[test]
 fn a_scan_ends_a_claimed_record_when_it_finds_its_copy() {
-    let mut world = World::with_letters(2, REDRIVE_LEVEL);
+    let mut world = World::with_dead_letters(2);
     world.queue.claim(record(0));
     let order = world.waiting_scan.take().unwrap();
     let result = ScanResult { replaced: vec![0, 1], ..world.scan(&order) };

@@ -1,8 +1,8 @@
 //! Retention that waits for a queue, and new partitions.
 
 use super::*;
-use crate::Offset;
-use crate::queue::retention::{ExpiredSegment, Hold};
+use thalweg_types::Offset;
+use thalweg_types::retention::{CompactionWork, ExpiredSegment, Hold};
 
 fn needed(world: &World) -> i64 {
     world.queue.needed_offsets(AT.topic).next().unwrap().1.get()
@@ -22,6 +22,55 @@ fn needed_segments_stay_up_to_the_limit() {
     ] {
         let expected = Hold { delete_before: delete_before.map(Offset), bytes };
         assert_eq!(Hold::decide(&expired, Offset(needed), max_bytes), expected, "{needed}, {max_bytes}");
+    }
+}
+
+#[test]
+fn unfinished_jobs_are_compacted_only_above_the_limit_or_when_they_are_overdue() {
+    let dirty = [10, 20, 30].map(|end| ExpiredSegment { end: Offset(end), bytes: 100 });
+    for (unfinished, overdue_end, max_bytes, end, bytes) in [
+        (9, None, 1_000, 0, 300),
+        (10, None, 1_000, 10, 200),
+        (i64::MAX, None, 1_000, 30, 0),
+        (0, None, 200, 10, 200),
+        (0, Some(20), 1_000, 20, 100),
+        (25, Some(10), 1_000, 20, 100),
+    ] {
+        let work = CompactionWork {
+            dirty: dirty.into(),
+            overdue_end: overdue_end.map(Offset),
+            tombstones: Vec::new(),
+        };
+        let hold = work.hold(Offset(unfinished), Offset::ZERO, max_bytes);
+        assert_eq!(
+            (hold.end, hold.dirty_bytes),
+            (Offset(end), bytes),
+            "{unfinished}, {overdue_end:?}, {max_bytes}"
+        );
+    }
+}
+
+#[test]
+fn unread_tombstones_stay_up_to_the_limit_and_delay_no_compaction() {
+    let work = CompactionWork {
+        dirty: vec![ExpiredSegment { end: Offset(40), bytes: 5_000 }],
+        overdue_end: Some(Offset(40)),
+        tombstones: [10, 20, 30].map(|end| ExpiredSegment { end: Offset(end), bytes: 100 }).into(),
+    };
+    for (unread, max_bytes, from, bytes) in [
+        (0, 1_000, 0, 300),
+        (15, 1_000, 15, 200),
+        (i64::MAX, 1_000, i64::MAX, 0),
+        (5, 200, 10, 200),
+        (5, 1, 20, 100),
+    ] {
+        let hold = work.hold(Offset(i64::MAX), Offset(unread), max_bytes);
+        assert_eq!(
+            (hold.tombstones_from, hold.tombstone_bytes),
+            (Offset(from), bytes),
+            "{unread}, {max_bytes}"
+        );
+        assert_eq!(hold.end, Offset(40));
     }
 }
 
@@ -76,9 +125,9 @@ fn new_partitions_of_an_ordered_queue_are_reported_once() {
 #[test]
 fn dead_records_without_a_copy_are_never_forgotten_and_count_as_expired_if_they_are_deleted() {
     let mut world = World::new(&[]);
-    // A full shard keeps only 100 other dead ranges.
+    // With a full budget, a partition keeps only 100 other dead ranges.
     world.append(vec![None; 150]);
-    world.is_shard_full = true;
+    world.is_budget_full = true;
     let (lock, _) = world.lock(1, 150);
     world.settle(0..150, lock, Outcome::Reject(""));
     assert_eq!((world.dead().len(), needed(&world)), (150, 0));

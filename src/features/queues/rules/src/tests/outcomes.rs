@@ -1,6 +1,7 @@
 //! Late acceptances, snoozes, job timeouts and paused queues.
 
 use super::*;
+use std::time::Duration;
 
 /// A queue with one record whose first lock has expired, and the id of that lock.
 fn with_expired_lock(settings: &[(&str, &str)]) -> (World, u64) {
@@ -28,7 +29,7 @@ fn a_late_acceptance_counts_however_the_next_delivery_has_ended() {
         assert!(!world.settle(0..1, late, Outcome::Release(None, "")));
         assert!(world.settle(0..1, late, Outcome::Accept), "{outcome:?}");
         world.fail_over();
-        assert_eq!(world.summary().counts, Counts::default());
+        assert_eq!(world.summary().counts, RecordCounts::default());
     }
 }
 
@@ -39,7 +40,7 @@ fn a_late_acceptance_ends_a_dead_job_while_it_is_copied() {
     assert!(world.settle(0..1, late, Outcome::Accept));
     let order = world.copies.pop().unwrap();
     world.queue.copied(&order, Ok(1), world.now);
-    assert_eq!(world.summary().counts, Counts::default());
+    assert_eq!(world.summary().counts, RecordCounts::default());
 }
 
 #[test]
@@ -59,21 +60,6 @@ fn a_lock_from_before_a_reset_settles_nothing() {
 }
 
 #[test]
-fn earlier_locks_and_totals_are_not_stored_below_their_feature_level() {
-    let mut world = World::new(&[]);
-    world.queue.set_feature_level(JOB_CONTROL_LEVEL - 1);
-    world.append([None]);
-    let (first, _) = world.lock(1, 1);
-    world.wait(31);
-    world.lock(2, 1);
-    world.wait(31);
-    assert_eq!(world.summary().totals, None);
-    world.fail_over();
-    assert_eq!(world.summary().totals, Some(Totals::default()));
-    assert!(!world.settle(0..1, first, Outcome::Accept));
-}
-
-#[test]
 fn a_snooze_holds_its_key_and_uses_up_no_delivery() {
     let mut world = World::new(&[(MAX_DELIVERIES, "1"), (ORDER_BY_KEY, "true")]);
     world.append([Some(1), Some(1)]);
@@ -86,7 +72,7 @@ fn a_snooze_holds_its_key_and_uses_up_no_delivery() {
         assert_eq!(world.lock(1, 2).1, []);
         world.wait(1);
     }
-    assert_eq!(world.summary().totals, Some(Totals::default()));
+    assert_eq!(world.summary().totals, Totals::default());
 }
 
 #[test]

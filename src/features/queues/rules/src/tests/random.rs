@@ -8,7 +8,7 @@ use proptest::prelude::*;
 struct Known {
     /// The lock of each record that a worker has.
     locks: BTreeMap<i64, u64>,
-    /// The records whose acceptance was answered.
+    /// The records whose acceptance was acknowledged.
     accepted: BTreeSet<i64>,
     /// The records whose acceptance was sent.
     maybe_accepted: BTreeSet<i64>,
@@ -60,6 +60,9 @@ proptest! {
                         let settled = world.queue.settle(AT, *offset..offset + 1, Owner::Lock(*lock), outcome, world.now);
                         assert_eq!(settled, Settled { matched: 1, dead: 0, other: 0 });
                         known.locks.remove(offset);
+                    }
+                    if size % 2 == 0 {
+                        world.queue.trim_lookahead(AT, size / 10, world.now);
                     }
                     world.append(vec![Some(1); size]);
                     let offsets = chosen.iter().map(|(offset, _)| *offset).filter(|_| kind != 4);

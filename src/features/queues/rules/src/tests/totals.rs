@@ -3,7 +3,7 @@
 use super::*;
 
 fn expired(world: &World) -> i64 {
-    world.summary().totals.unwrap().expired
+    world.summary().totals.expired
 }
 
 fn delete_before(world: &mut World, offset: i64) {
@@ -30,7 +30,7 @@ fn each_outcome_is_counted_once_and_survives_a_reset_and_a_failover() {
     world.queue.reset(AT, 0, world.now);
     world.run();
     world.fail_over();
-    assert_eq!(world.summary().totals, Some(Totals { accepted: 3, retried: 2, expired: 1 }));
+    assert_eq!(world.summary().totals, Totals { accepted: 3, retried: 2, expired: 1, skipped: 0 });
     assert_eq!(world.summary().dead_total, 2);
 }
 
@@ -48,7 +48,7 @@ fn deleted_records_expire_without_a_worker_also_beyond_the_scanned_ones() {
 }
 
 #[test]
-fn accepted_and_running_records_do_not_expire_and_dead_ones_only_without_a_letter() {
+fn accepted_and_running_records_do_not_expire_and_dead_ones_only_without_a_dead_letter() {
     for (settings, expected) in [(&[(DEAD_LETTER_TOPIC, "failed")][..], 2), (&[], 3)] {
         let mut world = World::new(settings);
         world.append(vec![None; 5]);
@@ -69,6 +69,21 @@ fn a_reset_to_deleted_records_counts_none_of_them() {
     world.queue.reset(AT, 0, world.now);
     world.run();
     assert_eq!(expired(&world), 5);
+}
+
+#[test]
+fn a_new_filter_does_not_count_deleted_records_that_were_skipped_also_after_a_failover() {
+    let mut world = World::new(&[(FILTER, "old")]);
+    // The scan lists no record at these offsets.
+    world.log.end = 5;
+    world.append([None]);
+    delete_before(&mut world, 5);
+    world.configure(&[(FILTER, "new")]).unwrap();
+    let changes = world.queue.take_changes(world.now);
+    world.store(changes);
+    world.fail_over();
+    assert_eq!(expired(&world), 0);
+    assert_eq!(world.offsets(1, 10).1, [5, 6]);
 }
 
 #[test]

@@ -8,12 +8,12 @@ use super::{Redrive, partition_of, remaining};
 use crate::letter::Letter;
 use std::collections::BTreeMap;
 use std::ops::Range;
-use thalweg_core::metadata::TopicImage;
-use thalweg_core::queue::settings::ORDER_BY_KEY;
+use thalweg_metadata::TopicImage;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::queue::settings::ORDER_BY_KEY;
 
 /// The topic and the partition of a letter's record.
-type Source = (String, Option<i32>);
+type SourcePartition = (String, Option<i32>);
 
 /// The times of the next letters in one partition of the dead-letter topic.
 struct Preview {
@@ -22,7 +22,7 @@ struct Preview {
     /// The time of the first record.
     first: Option<i64>,
     /// The time of the first letter from each source.
-    first_by_source: BTreeMap<Source, i64>,
+    first_by_source: BTreeMap<SourcePartition, i64>,
     /// The letters that were not read are not older than this.
     horizon: i64,
 }
@@ -86,7 +86,7 @@ impl Redrive {
         })
     }
 
-    fn source(&self, record: &v1::Record) -> Option<Source> {
+    fn source(&self, record: &v1::Record) -> Option<SourcePartition> {
         let headers = v1::Record { headers: record.headers.clone(), ..Default::default() };
         Letter::parse(headers, &self.request.group_id).map(|letter| (letter.topic, letter.partition))
     }

@@ -1,4 +1,4 @@
-//! Writes dead letters to their topics again (ADR 57).
+//! Writes dead letters to their topics again.
 //!
 //! ```text
 //!   start ─► read letters ─► claim at the coordinator ─► write copies ─► finish at the coordinator
@@ -14,8 +14,8 @@ mod verify;
 mod write;
 
 use crate::Queues;
-use crate::dead_calls::{check_level, check_selection};
-use plan::Plan;
+use crate::dead_calls::check_selection;
+use plan::RedrivePlan;
 use read::Chunk;
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,16 +23,15 @@ use std::time::Duration;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::decode::weight;
-use thalweg_coordination::unexpected_reply;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::metadata::TopicImage;
-use thalweg_core::{PartitionId, Retriable, TopicId};
-use thalweg_partition::errors::shutting_down;
+use thalweg_cluster_logs::errors::shutting_down;
+use thalweg_coordinator_client::unexpected_reply;
+use thalweg_metadata::TopicImage;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::internal::v1::{ClaimLetters, FinishLetters, LettersReply, QueuedPartition};
 use thalweg_proto::v1::{RedriveDeadLettersRequest, RedriveDeadLettersResponse, RedrivePosition};
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::{PartitionId, Retriable, TopicId, TopicIdPartition};
 use tokio::time::Instant;
 
 /// How long one call writes copies at most.
@@ -58,7 +57,6 @@ impl Queues {
     ) -> CallFuture<'a, RedriveDeadLettersResponse> {
         Box::pin(async move {
             check_selection(&self.context, &request.topic, request.partition, request.offset)?;
-            check_level(&self.context, "a redrive from the dead-letter topic")?;
             let resume = request.resume.take();
             let redrive = Redrive { queues: Arc::clone(self), caller: caller.clone(), request };
             match resume {
@@ -92,7 +90,7 @@ impl Redrive {
     ) -> Result<(RedriveDeadLettersResponse, i64), ApiError> {
         let Chunk { partition, offsets, records, charge: _charge } = chunk;
         let sent_end = self.sent_by_older_versions(&partition).await?;
-        let mut plan = Plan::new(partition.clone(), offsets.clone());
+        let mut plan = RedrivePlan::new(partition.clone(), offsets.clone());
         let mut letters = plan.select(records, &self.request, &self.caller.access);
         self.identify(&mut letters).await?;
         let claim = ClaimLetters {

@@ -1,16 +1,16 @@
-//! [`Plan`]: decides what happens to each letter of one call, and collects the results.
+//! [`RedrivePlan`]: decides what happens to each letter of one call, and collects the results.
 
 use crate::copy::MESSAGE_ID_PREFIX;
 use crate::letter::{Author, Letter};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use thalweg_cluster_logs::caller::Access;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::queue::letter_checksum;
-use thalweg_core::{ErrorCode, TopicName};
 use thalweg_proto::internal::v1::{DeadLetter, FinishedLetters, LetterState, QueuedPartition};
 use thalweg_proto::v1::{RedriveDeadLettersRequest, RedriveDeadLettersResponse};
 use thalweg_proto::{ApiError, v1};
+use thalweg_queue_rules::letter_checksum;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::{ErrorCode, TopicName};
 
 /// A letter to write to its topic.
 pub struct Outgoing {
@@ -25,7 +25,7 @@ pub struct Outgoing {
 }
 
 /// The decisions and results for a range of a dead-letter topic.
-pub struct Plan {
+pub struct RedrivePlan {
     partition: QueuedPartition,
     /// The offsets that no later redrive needs. They end at the first letter that is kept.
     handled: Range<i64>,
@@ -34,10 +34,10 @@ pub struct Plan {
     response: RedriveDeadLettersResponse,
 }
 
-impl Plan {
+impl RedrivePlan {
     /// A plan for the letters at these offsets.
-    pub fn new(partition: QueuedPartition, offsets: Range<i64>) -> Plan {
-        Plan {
+    pub fn new(partition: QueuedPartition, offsets: Range<i64>) -> RedrivePlan {
+        RedrivePlan {
             partition,
             handled: offsets,
             written: Vec::new(),

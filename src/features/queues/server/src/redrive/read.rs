@@ -5,10 +5,10 @@ use crate::batches::{partition_ref, unreadable};
 use std::ops::Range;
 use thalweg_cluster_logs::decode::{RecordSelection, decode};
 use thalweg_cluster_logs::logs::{Isolation, ReadRequest, ReadSource};
-use thalweg_core::{ErrorCode, Offset};
 use thalweg_proto::internal::v1::QueuedPartition;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
+use thalweg_types::{ErrorCode, Offset};
 use tokio::time::Instant;
 
 /// The maximum number of letters in one call.

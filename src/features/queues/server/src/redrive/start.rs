@@ -3,15 +3,15 @@
 use super::{Redrive, partition_of, unless_complete};
 use crate::batches::partition_ref;
 use thalweg_cluster_logs::caller::Caller;
+use thalweg_cluster_logs::errors::unknown_topic;
 use thalweg_cluster_logs::logs::{Deadlines, Isolation, MAX_PARTITIONS, OffsetQuery, OffsetsRequest};
-use thalweg_coordination::unexpected_reply;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::queue::settings::DEAD_LETTER_TOPIC;
-use thalweg_partition::errors::unknown_topic;
+use thalweg_coordinator_client::unexpected_reply;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::internal::v1::{FinishLetters, FinishedLetters, QueuedPartition};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::queue::settings::DEAD_LETTER_TOPIC;
 
 impl Redrive {
     /// Writes no letter. So a client that repeats this call does not retry a record that has died again.

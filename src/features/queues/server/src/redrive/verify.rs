@@ -1,6 +1,6 @@
 //! Looks into the topics of letters, for what their queue cannot know.
 
-use super::plan::{Outgoing, Plan};
+use super::plan::{Outgoing, RedrivePlan};
 use super::{Redrive, partition_of};
 use crate::letter::{Author, Letter};
 use crate::read::{Format, log_range, read};
@@ -8,11 +8,12 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
-use thalweg_core::message_id::{ID_HEADER, STORED_ID_HEADER};
-use thalweg_core::metadata::TopicImage;
-use thalweg_core::{ErrorCode, PartitionId, TopicId};
+use thalweg_metadata::TopicImage;
 use thalweg_proto::internal::v1::{LockedRange, LockedRecords, QueuedPartition};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::message_id::{ID_HEADER, STORED_ID_HEADER};
+use thalweg_types::queue::REDRIVE_HEADER;
+use thalweg_types::{ErrorCode, PartitionId, TopicId};
 use tokio::time::Instant;
 
 /// How long one call compares letters with their records at most.
@@ -36,8 +37,12 @@ struct Findings {
 }
 
 impl Findings {
-    fn note(&mut self, record: &v1::Record) {
-        if let Some(newest) = record.key.as_ref().and_then(|key| self.newest.get_mut(key)) {
+    /// Notes a record for a redrive of `queue`.
+    fn note(&mut self, record: &v1::Record, queue: &str) {
+        // Another queue's copy is no value of its key.
+        let addressee = record.headers.iter().find(|header| header.key == REDRIVE_HEADER);
+        let is_foreign = addressee.is_some_and(|header| header.value() != queue.as_bytes());
+        if !is_foreign && let Some(newest) = record.key.as_ref().and_then(|key| self.newest.get_mut(key)) {
             *newest = Some(record.offset);
         }
         for header in record.headers.iter().filter(|one| one.key == STORED_ID_HEADER || one.key == ID_HEADER)
@@ -70,7 +75,7 @@ enum Verdict {
     /// An interrupted redrive has written it.
     Written,
     MaybeWritten,
-    /// It would replace a newer value of its key.
+    /// Its key has a newer value.
     Superseded,
     MaybeSuperseded,
 }
@@ -137,7 +142,7 @@ impl Redrive {
         topic: &TopicImage,
         index: PartitionId,
         copies: Vec<Outgoing>,
-        plan: &mut Plan,
+        plan: &mut RedrivePlan,
         until: Instant,
     ) -> Result<Vec<Outgoing>, ApiError> {
         let is_compacted = topic.config.cleanup_policy.compact;
@@ -153,7 +158,7 @@ impl Redrive {
                 Verdict::Written => plan.written(&copy),
                 Verdict::Superseded => {
                     let message =
-                        "its key has a newer value in the compacted topic, which a copy would replace";
+                        "its key has a newer value in the compacted topic, so the job is out of date";
                     plan.refused(&copy, &ApiError::new(ErrorCode::InvalidRecord, message));
                 }
                 Verdict::MaybeSuperseded if !is_forced => {
@@ -195,7 +200,7 @@ impl Redrive {
         let mut next = from.max(log.start);
         while next < log.end {
             let (records, reached) = self.records(partition, next..log.end, until).await?;
-            records.iter().for_each(|record| findings.note(record));
+            records.iter().for_each(|record| findings.note(record, &self.request.group_id));
             next = reached;
             if Instant::now() + SPARE_TIME >= until {
                 break;

@@ -1,23 +1,24 @@
 //! Writes the copies of letters to the partitions of their records.
 
 use super::Redrive;
-use super::plan::{Outgoing, Plan};
+use super::plan::{Outgoing, RedrivePlan};
 use crate::batches::batch_of;
 use crate::copy::{Origin, mark};
 use crate::letter::{Letter, remove_instructions};
 use crate::trace::copy_span;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use thalweg_cluster_logs::api::TopicSettings;
+use thalweg_cluster_logs::errors::unknown_topic;
 use thalweg_cluster_logs::logs::{AppendRequest, NewRecords, PartitionRef};
-use thalweg_core::compression::Compression;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::metadata::TopicImage;
-use thalweg_core::partitioner::partition_for_key;
-use thalweg_core::queue::Place;
-use thalweg_core::{ErrorCode, PartitionId, Retriable};
-use thalweg_partition::errors::unknown_topic;
-use thalweg_partition::topic_settings::TopicSettings;
+use thalweg_metadata::TopicImage;
 use thalweg_proto::ApiError;
+use thalweg_queue_rules::Place;
+use thalweg_types::batch::for_one_queue;
+use thalweg_types::compression::Compression;
+use thalweg_types::feature_level::HIDDEN_REDRIVE_LEVEL;
+use thalweg_types::partitioner::partition_for_key;
+use thalweg_types::{ErrorCode, PartitionId, Retriable, TopicIdPartition};
 use tokio::time::Instant;
 
 impl Redrive {
@@ -26,7 +27,7 @@ impl Redrive {
     pub(super) async fn write(
         &self,
         mut copies: Vec<Outgoing>,
-        plan: &mut Plan,
+        plan: &mut RedrivePlan,
         until: Instant,
     ) -> Result<(), ApiError> {
         let image = Arc::clone(&self.queues.context.metadata.image());
@@ -41,7 +42,7 @@ impl Redrive {
             remove_instructions(&mut copy.letter.record, &topic.config);
             let index = target_partition(&copy.letter, topic);
             let origin = self.origin_of(&copy, topic, index);
-            mark(&mut copy.letter.record, &copy.message_id, origin);
+            mark(&mut copy.letter.record, &self.request.group_id, &copy.message_id, origin);
             let (_, of_partition) = targets.entry((&topic.name, index)).or_insert((topic, Vec::new()));
             of_partition.push(copy);
         }
@@ -68,7 +69,7 @@ impl Redrive {
         topic: &TopicImage,
         index: PartitionId,
         copies: &[Outgoing],
-        plan: &mut Plan,
+        plan: &mut RedrivePlan,
         until: Instant,
     ) -> Result<(), ApiError> {
         let mut batches = vec![copies];
@@ -107,6 +108,10 @@ impl Redrive {
         if batch.len() > settings.max_message_bytes && records.len() == 1 {
             // The producer must have compressed the record.
             batch = batch_of(&records, Compression::Zstd, now);
+        }
+        // An older broker would not ask for such a batch, and its queue would lose the jobs.
+        if self.queues.context.metadata.image().feature_level() >= HIDDEN_REDRIVE_LEVEL {
+            batch = for_one_queue(&batch);
         }
         let bytes = batch.len();
         let partition = PartitionRef { topic: topic.name.to_string(), topic_id: Some(topic.id), index };

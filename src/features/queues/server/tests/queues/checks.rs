@@ -2,11 +2,11 @@
 
 use crate::{Fixture, receive_request, settlement};
 use thalweg_cluster_logs::caller::{Caller, Protocol};
-use thalweg_cluster_logs::testing::client;
-use thalweg_core::ErrorCode;
-use thalweg_core::queue::settings::DEAD_LETTER_TOPIC;
+use thalweg_memory_logs::client;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::v1;
+use thalweg_types::ErrorCode;
+use thalweg_types::queue::settings::DEAD_LETTER_TOPIC;
 
 #[tokio::test(start_paused = true)]
 async fn invalid_requests_name_their_field() {

@@ -5,10 +5,10 @@ use std::ops::RangeInclusive;
 use thalweg_cluster_logs::Logs;
 use thalweg_cluster_logs::decode::{RecordSelection, decode};
 use thalweg_cluster_logs::logs::{PartitionRef, ReadRequest};
-use thalweg_cluster_logs::testing::records;
-use thalweg_core::{ErrorCode, Offset, PartitionId};
+use thalweg_memory_logs::records;
 use thalweg_proto::internal::v1::CopyDeadLettersRequest;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::{ErrorCode, Offset, PartitionId};
 
 /// Copies records of partition 1. Returns the offset at which the next call continues.
 async fn copy(fixture: &Fixture, offsets: RangeInclusive<i64>, topic: &str) -> i64 {

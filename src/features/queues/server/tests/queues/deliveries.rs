@@ -6,14 +6,14 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::stream::MessageStream;
-use thalweg_cluster_logs::testing::{client, records};
-use thalweg_core::batch::BatchIter;
-use thalweg_core::{ErrorCode, Offset};
+use thalweg_memory_logs::{client, records};
 use thalweg_proto::internal::v1::leave_queue::Locks;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::internal::v1::{LockRecords, LockedRange, LockedRecords, Undelivered};
 use thalweg_proto::v1::work_response::Event;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::batch::BatchIter;
+use thalweg_types::{ErrorCode, Offset};
 use tokio::sync::mpsc;
 
 fn range(offsets: Range<i64>, delivery_count: u32) -> LockedRange {

@@ -12,15 +12,15 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use thalweg_cluster_logs::Logs;
 use thalweg_cluster_logs::logs::{AppendRequest, NewRecords, PartitionRef};
-use thalweg_cluster_logs::testing::MemoryLogs;
-use thalweg_coordination::testing::from_fn;
-use thalweg_core::PartitionId;
+use thalweg_coordinator_client::testing::from_fn;
+use thalweg_memory_logs::MemoryLogs;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::internal::v1::{LockedRecords, QueueReply, QueuedPartition};
 use thalweg_proto::v1;
 use thalweg_queues::Queues;
+use thalweg_types::PartitionId;
 
 /// A coordinator that grants prepared locks, and accepts all other steps.
 #[derive(Default)]
@@ -72,7 +72,7 @@ impl Fixture {
         let coordinator = Arc::new(Mutex::new(Coordinator::default()));
         let shared = Arc::clone(&coordinator);
         let coordinators = from_fn(logs.context().clone(), move |call| Ok(shared.lock().reply(call)));
-        let queues = Arc::new(Queues::new(logs.clone(), coordinators));
+        let queues = Arc::new(Queues::new(logs.clone(), coordinators, Default::default()));
         Fixture { logs, queues, coordinator }
     }
 

@@ -1,9 +1,9 @@
 //! Redrives after an interruption, in a topic without deduplication.
 
 use super::*;
-use thalweg_cluster_logs::testing::{client, read_values, records};
-use thalweg_core::Offset;
+use thalweg_memory_logs::{client, read_values, records};
 use thalweg_proto::internal::v1::{CopyDeadLettersRequest, LetterState, LettersReply};
+use thalweg_types::Offset;
 
 /// The reply of a coordinator that never learns that the claim on the first job has finished.
 fn still_claimed(job: v1::DeadRecords) -> Reply {
@@ -22,7 +22,7 @@ async fn an_earlier_copy_is_found_or_its_letter_is_reported() {
     let letters = logs.create_topic("failed", 1, &[]);
     let job = || v1::DeadRecords { topic: "jobs".into(), ..Default::default() };
     let coordinators = from_fn(logs.context().clone(), move |_| Ok(still_claimed(job())));
-    let queues = Arc::new(Queues::new(logs.clone(), coordinators));
+    let queues = Arc::new(Queues::new(logs.clone(), coordinators, Default::default()));
     let jobs = PartitionRef::named("jobs", PartitionId(0));
     logs.append(AppendRequest {
         partition: jobs,

@@ -1,11 +1,13 @@
 //! The lists of records that a coordinator gets.
 
 use crate::{Fixture, partition};
-use thalweg_cluster_logs::testing::{START_TIME, records};
-use thalweg_core::transaction::Outcome;
-use thalweg_core::{Offset, ProducerId};
+use thalweg_memory_logs::{START_TIME, records};
 use thalweg_proto::internal::v1::scan_request::From as Start;
 use thalweg_proto::internal::v1::{ScanRequest, ScanResponse};
+use thalweg_proto::v1;
+use thalweg_types::queue::NO_TENANT;
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{Offset, ProducerId};
 
 async fn scan(fixture: &Fixture, start: Start, max_records: u32) -> ScanResponse {
     let request = ScanRequest {
@@ -79,4 +81,52 @@ async fn a_scan_names_the_whole_batches_with_several_records() {
         Vec::from_iter(response.batches.iter().map(|batch| batch.offset..batch.end_offset)),
         [0..2, 3..6]
     );
+}
+
+/// Appends one batch. Each record has the header `tenant`, unless its tenant is empty.
+async fn append_of_tenants(fixture: &Fixture, tenants: &[&'static str]) {
+    let mut written = records(tenants);
+    for (record, tenant) in written.iter_mut().zip(tenants).filter(|(_, tenant)| !tenant.is_empty()) {
+        record.headers.push(v1::Header::new(b"tenant", Some(tenant.as_bytes().into())));
+    }
+    fixture.append(0, written).await;
+}
+
+fn from_start(max_records: u32) -> ScanRequest {
+    ScanRequest {
+        partition: Some(partition(0)),
+        from: Some(Start::Offset(0)),
+        max_records,
+        ..Default::default()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn skipped_records_are_counted_once_and_do_not_use_up_the_limit() {
+    let fixture = Fixture::new();
+    append_of_tenants(&fixture, &["big", "big", "small", "", "small", "big", "small"]).await;
+    let request = ScanRequest { filter: "header.tenant=small".into(), counted_end: 1, ..from_start(2) };
+    let response = fixture.queues.scan(request, None).await.unwrap();
+    assert_eq!(offsets(&response), [2, 4]);
+    assert_eq!((response.next_offset, response.skipped_records, response.is_at_end), (5, 2, false));
+    assert!(response.skipped_bytes > 0);
+}
+
+#[tokio::test]
+async fn a_record_that_the_filter_cannot_decide_is_listed() {
+    let fixture = Fixture::new();
+    fixture.append(0, records(&[r#"{"kg": 1}"#, r#"{"kg": {}}"#, r#"{"kg": 9}"#])).await;
+    let request = ScanRequest { filter: "value.kg>5".into(), ..from_start(10) };
+    assert_eq!(offsets(&fixture.queues.scan(request, None).await.unwrap()), [1, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn neighbours_of_one_tenant_are_listed_together() {
+    let fixture = Fixture::new();
+    append_of_tenants(&fixture, &["big", "big", "small", "", "big"]).await;
+    let request = ScanRequest { fair_by: "header.tenant".into(), ..from_start(10) };
+    let listed = fixture.queues.scan(request, None).await.unwrap().records;
+    assert_eq!(Vec::from_iter(listed.iter().map(|one| one.count)), [2, 1, 1, 1]);
+    assert_eq!((listed[2].tenant_hash, listed[3].tenant_hash), (NO_TENANT, listed[0].tenant_hash));
+    assert_ne!(listed[0].tenant_hash, listed[1].tenant_hash);
 }

@@ -2,7 +2,7 @@
 //!
 //! As in Avro's Java library, logical types do not decide that. A change of their meaning causes a warning.
 
-use super::simple::{self, Source};
+use super::simple::{self, JsonOrigin};
 use super::types::{Enum, Field, Kind, Logical, ROOT, Record, Type, TypeId, Types};
 use crate::compare::{Budget, Pairs, Problems};
 use crate::shortened;
@@ -149,7 +149,7 @@ impl<'a> Comparison<'a> {
             Kind::Array(_) => default.starts_with('['),
             Kind::Map(_) | Kind::Record(_) => default.starts_with('{'),
             Kind::String | Kind::Bytes | Kind::Fixed(_) => default.starts_with('"'),
-            _ => simple::encode(of, default, Source::Default, &mut Vec::new()).is_some(),
+            _ => simple::encode(of, default, JsonOrigin::Default, &mut Vec::new()).is_some(),
         })
     }
 

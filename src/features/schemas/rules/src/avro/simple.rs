@@ -10,7 +10,7 @@ use thalweg_json::number::{Exact, nearest_float};
 
 /// Where JSON comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum JsonOrigin {
     /// The writer of a record.
     Writer,
     /// The default of a field. It is read as Avro's libraries read it: each character of a string is one byte, and a
@@ -19,7 +19,7 @@ pub(super) enum Source {
 }
 
 /// Appends the encoding of a value. `None` if it does not fit the type.
-pub(super) fn encode(of: &Type, json: &str, source: Source, out: &mut Vec<u8>) -> Option<()> {
+pub(super) fn encode(of: &Type, json: &str, source: JsonOrigin, out: &mut Vec<u8>) -> Option<()> {
     match &of.kind {
         Kind::Null if json == "null" => {}
         Kind::Boolean => out.push(json.parse::<bool>().ok()?.into()),
@@ -57,26 +57,26 @@ fn may_be_rounded(json: &str) -> bool {
     json.parse::<i64>().is_err() && !digits::is_long(json) && Exact::parse(json).is_some_and(is_too_long)
 }
 
-fn bytes(of: &Type, json: &str, source: Source) -> Option<Vec<u8>> {
+fn bytes(of: &Type, json: &str, source: JsonOrigin) -> Option<Vec<u8>> {
     match of.logical {
-        _ if source == Source::Default && json.starts_with('"') => {
+        _ if source == JsonOrigin::Default && json.starts_with('"') => {
             string(json)?.chars().map(|one| u8::try_from(one).ok()).collect()
         }
-        Some(Logical::Decimal(_)) if source == Source::Default && may_be_rounded(json) => None,
+        Some(Logical::Decimal(_)) if source == JsonOrigin::Default && may_be_rounded(json) => None,
         Some(Logical::Decimal(decimal)) => decimal.bytes(json.trim_matches('"')),
         _ => STANDARD.decode(string(json)?).ok(),
     }
 }
 
-fn float<F: FromStr + ToString + Into<f64> + Copy>(json: &str, source: Source) -> Option<F> {
+fn float<F: FromStr + ToString + Into<f64> + Copy>(json: &str, source: JsonOrigin) -> Option<F> {
     if json.starts_with('"') {
         let name = string(json)?;
         let is_special = ["NaN", "Infinity", "-Infinity"].contains(&name.as_str());
         return if is_special { name.parse().ok() } else { None };
     }
     match source {
-        Source::Writer => nearest_float(json),
-        Source::Default => json.parse().ok(),
+        JsonOrigin::Writer => nearest_float(json),
+        JsonOrigin::Default => json.parse().ok(),
     }
 }
 

@@ -10,9 +10,9 @@ use bytes::Bytes;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
-use thalweg_core::ErrorCode;
 use thalweg_json::{BETWEEN_MESSAGES, is_export};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
 
 /// An answer ends with the value that reaches this many bytes.
 const PAGE_BYTES: usize = 2 << 20;

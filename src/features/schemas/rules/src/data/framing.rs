@@ -8,7 +8,7 @@
 
 use super::{Fault, MAX_DEPTH};
 use std::fmt;
-use thalweg_core::batch::Header;
+use thalweg_types::batch::Header;
 
 /// The key or the value of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

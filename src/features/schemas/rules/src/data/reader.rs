@@ -9,8 +9,8 @@ use super::validate::Validation;
 use crate::{Registry, Rights};
 use std::collections::HashMap;
 use std::sync::Arc;
-use thalweg_core::batch::Header;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::batch::Header;
 
 pub(super) const NO_SCHEMA: &str = "does not begin with the id of a schema";
 /// The most schemas that a reader remembers.
@@ -64,6 +64,13 @@ impl<'a> RecordReader<'a> {
     /// Whether a newer state of the registry could have given another result.
     pub fn missed(&self) -> Missed {
         self.missed
+    }
+
+    /// Counts the schemas that the keys so far may name as needed.
+    pub fn require_key_schemas(&mut self) {
+        if self.missed == Missed::PerhapsSchema {
+            self.missed = Missed::Schema;
+        }
     }
 
     /// Whether the records so far have taken so much work that other requests should get the thread. Continue with

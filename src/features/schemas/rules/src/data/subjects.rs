@@ -3,8 +3,8 @@
 use super::codecs::Codecs;
 use super::turn::Turn;
 use crate::{AllRights, Registry};
-use thalweg_core::access::SUBJECT_SUFFIXES;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::SUBJECT_SUFFIXES;
 
 /// `TOPIC-key`, `TOPIC-value`, and each subject `TOPIC-NAME` whose latest schema has the record name `NAME`. This
 /// parses schemas, so it can take seconds.

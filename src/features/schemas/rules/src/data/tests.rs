@@ -6,11 +6,11 @@ mod validation;
 use super::{Codecs, Encoder, Part, RecordReader, Refusal, Rule, Times};
 use crate::{Registry, Rights};
 use serde_json::json;
-use thalweg_core::access::{Operation, Verdict};
-use thalweg_core::batch::Header;
-use thalweg_core::config::SchemaValidation::{self, Full, Id};
 use thalweg_proto::v1::SchemaFormat::{self, Avro, Json, Protobuf};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::{Operation, Verdict};
+use thalweg_types::batch::Header;
+use thalweg_types::config::SchemaValidation::{self, Full, Id};
 
 /// May do everything with the subjects that begin with this text.
 struct Prefix(&'static str);

@@ -8,8 +8,8 @@ use crate::{Rights, shortened};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
-use thalweg_core::batch::Header;
-use thalweg_core::config::{SchemaValidation, SubjectStrategy, TopicConfig};
+use thalweg_types::batch::Header;
+use thalweg_types::config::{SchemaValidation, SubjectStrategy, TopicConfig};
 
 /// What a topic requires of its keys, or of its values.
 #[derive(Debug, Clone, Copy, Default)]

@@ -1,6 +1,6 @@
 //! Resolves a schema with the files that it imports. Nothing is read from a disk.
 
-use super::source::{Import, Source};
+use super::source::{Import, ProtoSource};
 use super::{OWN_NAME, known_files};
 use crate::invalid;
 use crate::parsed::Referenced;
@@ -27,7 +27,7 @@ pub(super) fn link(text: &str, referenced: &[Referenced<'_>]) -> Result<Linked, 
         public_imports: HashMap::new(),
         under_way: vec![OWN_NAME.to_owned()],
     };
-    let mut source = Source::parse(OWN_NAME, text)?;
+    let mut source = ProtoSource::parse(OWN_NAME, text)?;
     let visible = linker.add_imports(OWN_NAME, &mut source)?;
     source.check_options(&linker.pool, &visible)?;
     let without_file = linker.pool.clone();
@@ -78,7 +78,7 @@ impl Linker<'_> {
     }
 
     fn add_text(&mut self, path: &str, text: &str) -> Result<(), ApiError> {
-        let mut source = Source::parse(path, text)?;
+        let mut source = ProtoSource::parse(path, text)?;
         source.drop_annotations();
         let visible = self.add_imports(path, &mut source)?;
         source.check_options(&self.pool, &visible)?;
@@ -93,7 +93,7 @@ impl Linker<'_> {
     }
 
     /// Adds the imports of a file to the pool. Returns the files whose names it can use.
-    fn add_imports(&mut self, path: &str, source: &mut Source) -> Result<Vec<String>, ApiError> {
+    fn add_imports(&mut self, path: &str, source: &mut ProtoSource) -> Result<Vec<String>, ApiError> {
         source.imports.iter().try_for_each(|import| self.add(&import.path))?;
         let public = source.imports.iter().filter(|import| import.is_public);
         self.public_imports.insert(path.to_owned(), public.map(|import| import.path.clone()).collect());

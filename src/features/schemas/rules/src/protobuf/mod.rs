@@ -26,7 +26,7 @@ use print::{Style, print};
 use prost::Message;
 use prost_types::FileDescriptorProto;
 use prost_types::field_descriptor_proto::Label;
-use source::Source;
+use source::ProtoSource;
 use std::collections::HashSet;
 use thalweg_proto::ApiError;
 
@@ -53,7 +53,7 @@ pub(crate) fn parse(text: &str, referenced: &[Referenced<'_>]) -> Result<(Linked
 
 /// The paths of the files that a file imports, apart from those that need no reference.
 pub(crate) fn imports(text: &str) -> Vec<String> {
-    let imports = Source::parse(OWN_NAME, text).map(|source| source.imports).unwrap_or_default();
+    let imports = ProtoSource::parse(OWN_NAME, text).map(|source| source.imports).unwrap_or_default();
     let paths = imports.into_iter().map(|import| import.path);
     paths
         .filter(|path| known_files::source(path).is_none() && known_files::built_in(path).is_none())

@@ -1,4 +1,4 @@
-//! [`Source`]: one file after parsing, before its names and options are resolved.
+//! [`ProtoSource`]: one file after parsing, before its names and options are resolved.
 
 use super::declarations::{self, for_each, list_of, text_of};
 use super::options::{UsedOptions, check_readable};
@@ -34,7 +34,7 @@ pub(super) struct Import {
     pub(super) is_public: bool,
 }
 
-pub(super) struct Source {
+pub(super) struct ProtoSource {
     /// The descriptor, without its imports and its line numbers.
     file: DynamicMessage,
     /// An encoded descriptor that has only the line numbers.
@@ -42,16 +42,16 @@ pub(super) struct Source {
     pub(super) imports: Vec<Import>,
 }
 
-impl Source {
+impl ProtoSource {
     /// Parses the text of a file, or its descriptor in base64.
-    pub(super) fn parse(name: &str, text: &str) -> Result<Source, ApiError> {
+    pub(super) fn parse(name: &str, text: &str) -> Result<ProtoSource, ApiError> {
         match encoded_descriptor(text) {
-            Some(encoded) => Source::from_descriptor(name, &encoded),
-            None => Source::from_text(name, text),
+            Some(encoded) => ProtoSource::from_descriptor(name, &encoded),
+            None => ProtoSource::from_text(name, text),
         }
     }
 
-    fn from_text(name: &str, text: &str) -> Result<Source, ApiError> {
+    fn from_text(name: &str, text: &str) -> Result<ProtoSource, ApiError> {
         if text::has_edition(text) {
             return Err(no_editions());
         }
@@ -63,10 +63,10 @@ impl Source {
         let has_lines = limits::check_file(&file, true)? <= MAX_DECLARATIONS_WITH_LINES;
         let lines = if has_lines { lines.encode_to_vec() } else { Vec::new() };
         restore_reserved_names(&mut file, &reserved_names);
-        Ok(Source { lines, ..Source::new(file) })
+        Ok(ProtoSource { lines, ..ProtoSource::new(file) })
     }
 
-    fn from_descriptor(name: &str, encoded: &[u8]) -> Result<Source, ApiError> {
+    fn from_descriptor(name: &str, encoded: &[u8]) -> Result<ProtoSource, ApiError> {
         let mut file = declarations::decode(encoded)?;
         // The library panics on a syntax that it does not know.
         match text_of(&file, "syntax").as_deref() {
@@ -77,13 +77,13 @@ impl Source {
         file.clear_field_by_name("source_code_info");
         file.set_field_by_name("name", Value::String(name.to_owned()));
         limits::check_file(&file, false)?;
-        Ok(Source::new(file))
+        Ok(ProtoSource::new(file))
     }
 
-    fn new(mut file: DynamicMessage) -> Source {
+    fn new(mut file: DynamicMessage) -> ProtoSource {
         names::add_suffixes(&mut file);
         let imports = take_imports(&mut file);
-        Source { file, lines: Vec::new(), imports }
+        ProtoSource { file, lines: Vec::new(), imports }
     }
 
     /// One of Confluent's options that the file uses and cannot define itself.
@@ -127,7 +127,8 @@ impl Source {
         for_each(&mut file, |scope| declares_options |= scope.has_field_by_name("extension"));
         let mut declared = pool.clone();
         if declares_options {
-            Source { file, lines: self.lines.clone(), imports: Vec::new() }.add_to(&mut declared, visible)?;
+            ProtoSource { file, lines: self.lines.clone(), imports: Vec::new() }
+                .add_to(&mut declared, visible)?;
         }
         used.check(&declared)
     }

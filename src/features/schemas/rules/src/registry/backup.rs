@@ -5,10 +5,10 @@ use super::records::Key;
 use super::settings::{name_in_rules, settings_text};
 use super::{Change, Registry, Rights, forbidden};
 use std::collections::{BTreeMap, BTreeSet};
-use thalweg_core::Timestamp;
-use thalweg_core::access::Operation;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::SchemaRecord;
+use thalweg_types::Timestamp;
+use thalweg_types::access::Operation;
 
 /// The most ids in a warning.
 const MAX_AMBIGUOUS_IDS: usize = 20;

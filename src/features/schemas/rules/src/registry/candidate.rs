@@ -7,12 +7,13 @@ use crate::parsed::{Parsed, Referenced};
 use crate::revision::Revision;
 use crate::{MAX_SCHEMA_BYTES, avro, invalid, json_text};
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use md5::{Digest, Md5};
 use prost::Message;
 use std::collections::HashSet;
-use thalweg_core::ErrorCode;
 use thalweg_proto::internal::v1::{StoredSchema, StoredSchemaVersion};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
 
 /// The most references of one schema.
 const MAX_REFERENCES: usize = 100;
@@ -133,7 +134,7 @@ fn guid_of(schema: &v1::Schema) -> String {
         hash.update([name.as_bytes(), subject.as_bytes(), &version.to_be_bytes()].concat());
     }
     let hash = hash.chain_update(&schema.metadata).chain_update(&schema.rule_set).finalize();
-    let digits = String::from_iter(hash.iter().map(|byte| format!("{byte:02x}")));
+    let digits = HEXLOWER.encode(&hash);
     [0..8, 8..12, 12..16, 16..20, 20..32].map(|part| &digits[part]).join("-")
 }
 

@@ -5,10 +5,10 @@ use super::{Change, LATEST, Registry, Rights, check_subject, check_version, unkn
 use crate::compare::{Budget, MAX_PROBLEMS};
 use crate::parsed::Parsed;
 use std::collections::HashMap;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Verdict};
 use thalweg_proto::v1::Compatibility;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Operation, Verdict};
 
 /// The most imports of one check.
 const MAX_IMPORTS: usize = 100;

@@ -4,9 +4,9 @@ use super::candidate::stored_as_text;
 use super::check::warnings_of;
 use super::register::is_same;
 use super::{Change, Registry, Rights, VersionKey, forbidden};
-use thalweg_core::access::{MAX_FREELY_IMPORTED_ID, Operation, Resource};
 use thalweg_proto::internal::v1::{StoredSchema, StoredSchemaVersion};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::{MAX_FREELY_IMPORTED_ID, Operation, Resource};
 
 impl Registry {
     /// Serves a registration in the mode IMPORT.

@@ -5,10 +5,10 @@ use super::{
     Change, Registry, Rights, VersionKey, check_subject, forbidden, unknown_subject, unknown_version,
 };
 use std::collections::BTreeSet;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::Operation;
 use thalweg_proto::internal::v1::StoredSchemaVersion;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::Operation;
 
 impl Registry {
     /// Serves `DeleteSchemaVersions`. The caller has checked the right.

@@ -5,9 +5,9 @@ use super::Registry;
 use super::records::Key;
 use super::register::is_same;
 use std::collections::BTreeSet;
-use thalweg_core::Timestamp;
-use thalweg_core::access::MAX_FREELY_IMPORTED_ID;
 use thalweg_proto::internal::v1::{SchemaRecord, StoredSchema, StoredSchemaVersion};
+use thalweg_types::Timestamp;
+use thalweg_types::access::MAX_FREELY_IMPORTED_ID;
 
 /// The most ids that a registry is assumed to give out after its last saved copy.
 const UNSAVED_IDS: i32 = 100_000;

@@ -6,11 +6,11 @@ use super::settings::{check_settings, merged, name_in_rules, settings_text};
 use super::{AllRights, Change, Draft, MAX_BYTES, Registry, Rights, VersionKey, check_subject, forbidden};
 use crate::invalid;
 use prost::Message;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Resource};
 use thalweg_proto::internal::v1::{SchemaRecord, StoredSchema, StoredSchemaVersion};
 use thalweg_proto::v1::SubjectMode;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Operation, Resource};
 
 /// The most versions of one request, and the most settings.
 const MAX_ENTRIES: usize = 1_000;

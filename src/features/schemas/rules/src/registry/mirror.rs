@@ -1,4 +1,4 @@
-//! Copies another cluster's registry from the records of its topic (ADR 63).
+//! Copies another cluster's registry from the records of its topic (design/mirror.md).
 
 mod confluent;
 
@@ -8,9 +8,9 @@ use super::settings::check_settings;
 use super::{AllRights, Change, Draft, Registry, VersionKey};
 use imbl::ordmap::DiffItem::{Add, Remove, Update};
 use std::sync::Arc;
-use thalweg_core::group::decode_lease_marker;
 use thalweg_proto::internal::v1::SchemaRecord;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::shard::decode_lease_marker;
 
 /// The format of the topic in which a registry stores its state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -23,7 +23,7 @@ mod usage;
 pub use backup::{Draft, RestoreWarnings};
 pub use candidate::check_size;
 pub use mirror::{RegistryFormat, SourceRegistry};
-pub use records::{is_history, takes_ids};
+pub use records::takes_ids;
 pub use register::MAX_VERSIONS;
 pub use rights::{AllRights, Rights};
 pub use usage::Totals;
@@ -31,10 +31,10 @@ pub use usage::Totals;
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use std::sync::Arc;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::MAX_SUBJECT_LEN;
 use thalweg_proto::internal::v1::{SchemaRecord, StoredSchema, StoredSchemaVersion};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::MAX_SUBJECT_LEN;
 
 /// The most bytes of all records.
 const MAX_BYTES: usize = 256 << 20;

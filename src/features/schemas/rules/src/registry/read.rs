@@ -7,10 +7,10 @@ use crate::compare::Budget;
 use prost::Message;
 use std::ops::Bound;
 use std::sync::Arc;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::{Operation, Verdict};
 use thalweg_proto::internal::v1::StoredSchemaVersion;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{Operation, Verdict};
 
 /// The most versions on a page, and the bytes after which it ends.
 const PAGE: (usize, usize) = (10_000, 2 << 20);

@@ -16,9 +16,9 @@ use bytes::Bytes;
 use imbl::OrdSet;
 use prost::Message;
 use std::sync::Arc;
-use thalweg_core::ErrorCode;
 use thalweg_proto::internal::v1::{SchemaRecord, StoredSchema, StoredSchemaVersion};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
 
 /// The memory that an entry needs besides its bytes: in the maps, and for each reference.
 pub(super) const ENTRY_BYTES: usize = 256;
@@ -84,9 +84,10 @@ impl Key {
     }
 }
 
-/// Whether a record is about the registry's past: a deletion, skipped ids or a loss. Such records need feature
-/// level 19. A change is also valid without them.
-pub fn is_history(record: &SchemaRecord) -> bool {
+/// Whether a record is about the registry's past: a deletion, skipped ids or a loss. Logs and copies from
+/// below feature level 19 lack such records.
+#[cfg(test)]
+pub(super) fn is_history(record: &SchemaRecord) -> bool {
     matches!(Key::decode(&record.key), Some(Key::Removed(_) | Key::FirstSkippedId | Key::RepairedLoss))
 }
 

@@ -4,12 +4,12 @@ use super::candidate::{Candidate, check_size};
 use super::records::Key;
 use super::{Change, Registry, Rights, VersionKey, check_subject, forbidden};
 use crate::invalid;
-use thalweg_core::ErrorCode;
-use thalweg_core::access::Operation;
-use thalweg_core::planted::{Bug, planted};
 use thalweg_proto::internal::v1::{StoredSchema, StoredSchemaVersion};
 use thalweg_proto::v1::{Compatibility, SubjectMode};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode;
+use thalweg_types::access::Operation;
+use thalweg_types::planted::{Bug, planted};
 
 /// The most versions of one subject.
 pub const MAX_VERSIONS: usize = 10_000;

@@ -3,8 +3,8 @@
 
 use super::{Registry, VersionKey};
 use std::collections::{BTreeSet, HashSet};
-use thalweg_core::access::{DeniedReference, Operation, Verdict};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::{DeniedReference, Operation, Verdict};
 
 /// The rights of a caller.
 pub trait Rights {

@@ -2,9 +2,9 @@
 
 use super::records::Key;
 use super::{Change, Registry, Rights, check_subject, forbidden};
-use thalweg_core::access::{Operation, Resource};
 use thalweg_proto::v1::{Compatibility, SubjectMode, SubjectSettings};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::{Operation, Resource};
 
 const DEFAULTS: SubjectSettings = SubjectSettings {
     compatibility: Compatibility::Backward as i32,

@@ -9,11 +9,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message;
 use std::collections::BTreeMap;
-use thalweg_core::ErrorCode as E;
-use thalweg_core::access::{Operation, Verdict};
 use thalweg_proto::internal::v1::{SchemaRecord, StoredSchema};
 use thalweg_proto::v1::{Compatibility, SchemaFormat, SubjectMode};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::ErrorCode as E;
+use thalweg_types::access::{Operation, Verdict};
 
 /// May read the subjects that begin with the first text, and write those that begin with the second.
 struct Prefixes(&'static str, &'static str);

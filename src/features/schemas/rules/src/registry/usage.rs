@@ -4,8 +4,8 @@ use super::records::{Key, schema_bytes};
 use super::{MAX_BYTES, Registry, Rights};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use thalweg_core::access::Operation;
 use thalweg_proto::v1;
+use thalweg_types::access::Operation;
 
 /// The most subjects in an answer.
 const MAX_SUBJECTS: usize = 1_000;

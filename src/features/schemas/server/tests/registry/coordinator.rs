@@ -4,12 +4,12 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::{BrokerContext, CallFuture};
-use thalweg_coordination::{CallOutcome, Coordinators, ListCall, Repeat, ShardReplies, Subject};
-use thalweg_core::ErrorCode;
+use thalweg_coordinator_client::{CallOutcome, Coordinators, ListCall, Repeat, ShardReplies, Subject};
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::{SchemaLogCall, SchemaLogPosition, SchemaLogReply, SchemaRecord};
+use thalweg_types::ErrorCode;
 
 pub struct Coordinator {
     pub context: BrokerContext,

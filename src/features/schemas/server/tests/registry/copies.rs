@@ -4,13 +4,13 @@ use crate::{Cluster, LONG, STRING, VALID, plain, tier_in};
 use std::collections::BTreeMap;
 use std::fs;
 use tempfile::TempDir;
-use thalweg_cluster_logs::testing::{MemoryBroker, client};
-use thalweg_core::ErrorCode;
-use thalweg_partition::tier::BrokerTier;
+use thalweg_cluster_logs::local::partitions::BrokerTier;
+use thalweg_memory_logs::{MemoryBroker, client};
+use thalweg_object_store::StoreLocation;
+use thalweg_object_store::schemas::SavedCopy;
 use thalweg_proto::{ApiError, v1};
-use thalweg_registry::Schemas;
-use thalweg_tier::StoreLocation;
-use thalweg_tier::schemas::SavedCopy;
+use thalweg_schemas::Schemas;
+use thalweg_types::ErrorCode;
 use tokio::time::{Instant, sleep};
 
 impl Cluster {

@@ -11,14 +11,15 @@ use std::time::Duration;
 use tempfile::TempDir;
 use thalweg_cluster_logs::caller::Access;
 use thalweg_cluster_logs::hooks::RecordValidator;
-use thalweg_cluster_logs::testing::{MemoryBroker, batch, client, client_denied, records};
-use thalweg_core::access::{Operation, Resource};
-use thalweg_core::{ClusterId, ErrorCode};
-use thalweg_partition::tier::BrokerTier;
+use thalweg_cluster_logs::local::partitions::BrokerTier;
+use thalweg_cluster_logs::selection::{Filter, SchemaJudge, Verdict};
+use thalweg_memory_logs::{MemoryBroker, batch, client, client_denied, records};
+use thalweg_object_store::StoreLocation;
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::{ApiError, v1};
-use thalweg_registry::Schemas;
-use thalweg_tier::StoreLocation;
+use thalweg_schemas::Schemas;
+use thalweg_types::access::{Operation, Resource};
+use thalweg_types::{ClusterId, ErrorCode};
 use tokio::time::sleep;
 
 const STRING: &str = r#""string""#;
@@ -45,7 +46,7 @@ impl Cluster {
     fn of(broker: MemoryBroker) -> Cluster {
         broker.create_topic("t", 1, &[("value.schema.validation", "full")]);
         let coordinator =
-            Arc::new(Coordinator { context: broker.local().context(), log: Default::default() });
+            Arc::new(Coordinator { context: broker.local().context.clone(), log: Default::default() });
         let schemas = Schemas::new(broker.local(), coordinator.clone());
         Cluster { broker, coordinator, schemas }
     }
@@ -149,6 +150,21 @@ async fn only_unknown_schemas_need_the_coordinator() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_a_filter_on_keys_waits_for_the_schema_of_a_key() {
+    let cluster = Cluster::with_schema().await;
+    cluster.coordinator.log.lock().is_down = true;
+    sleep(Duration::from_secs(2)).await;
+    let caller = client();
+    let judge = |filter: &str| {
+        let record =
+            v1::Record { key: Some(UNKNOWN_ID.into()), value: Some(VALID.into()), ..Default::default() };
+        cluster.schemas.judge(&caller, Arc::new(Filter::strict(filter).unwrap()), vec![record], false)
+    };
+    assert_eq!(judge("key=hi").await.unwrap_err().code, ErrorCode::CoordinatorNotAvailable);
+    assert_eq!(judge("value=hi").await.unwrap(), [Verdict::Match]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn validation_names_the_first_invalid_record() {
     let cluster = Cluster::with_schema().await;
     for invalid in [TRUNCATED, UNKNOWN_ID, "no schema"] {
@@ -220,7 +236,7 @@ async fn refused_writes_are_counted_for_each_validated_topic() {
     cluster.broker.create_topic("plain", 1, &[]);
     cluster.validate(plain(&[VALID])).await.unwrap();
     cluster.validate(plain(&[TRUNCATED, TRUNCATED])).await.unwrap_err();
-    let refused = thalweg_registry::RefusedWrites { invalid: 1, undecided: 0 };
+    let refused = thalweg_schemas::RefusedWrites { invalid: 1, undecided: 0 };
     assert_eq!(cluster.schemas.refused_writes(), [("t".to_owned(), refused)]);
     assert_eq!(cluster.schemas.totals().schemas, 1);
 }

@@ -5,10 +5,12 @@ mod records;
 mod shared_epoch;
 
 use super::requests::{abort, end, init_producer, join};
-use super::state::LAST_PRODUCER_EPOCH;
 use super::*;
-use crate::metadata::command::Refusal;
-use crate::{ErrorCode, MetadataVersion, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicName};
+use thalweg_types::transaction::LAST_PRODUCER_EPOCH;
+use thalweg_types::transaction::{Outcome, TransactionalId};
+use thalweg_types::{
+    ErrorCode, MetadataVersion, PartitionId, ProducerEpoch, ProducerId, Refusal, Timestamp, TopicName,
+};
 
 const NOW: Timestamp = Timestamp(1_000);
 const MAX_BYTES: usize = 10_000;
@@ -56,15 +58,15 @@ impl Id {
 
     /// Stores the new state. `Ok(None)`: the call waits.
     fn take(&mut self, decided: Result<Decision, Refusal>) -> Result<Option<ProducerIdentity>, ErrorCode> {
-        let Decision { next, answer } = decided.map_err(|refusal| refusal.code)?;
+        let Decision { next, response } = decided.map_err(|refusal| refusal.code)?;
         self.state = next.or(self.state.take());
-        match answer {
-            Answer::Producer(identity) => Ok(Some(identity)),
-            Answer::WhenComplete => Ok(None),
+        match response {
+            TransactionResponse::Producer(identity) => Ok(Some(identity)),
+            TransactionResponse::WhenComplete => Ok(None),
         }
     }
 
-    /// Calls until the answer does not wait. Every partition gets its marker at once.
+    /// Calls until the response does not wait. Every partition gets its marker at once.
     fn finish(
         &mut self,
         call: impl Fn(&Id) -> Result<Decision, Refusal>,
@@ -131,10 +133,10 @@ fn each_transaction_has_its_own_epoch_and_the_marker_has_the_next_one() {
     assert_eq!(id.state().partitions, partitions("t", &[0, 3]));
     let second = id.commit(first).unwrap();
     assert_eq!(second, who(100, 1));
-    let marker = id.state().marker(crate::LeaseEpoch(9)).unwrap();
+    let marker = id.state().marker(thalweg_types::LeaseEpoch(9)).unwrap();
     assert_eq!((marker.producer_id, marker.producer_epoch), (second.id, second.epoch));
     assert_eq!((marker.outcome, marker.coordinator_epoch), (Outcome::Commit, 9));
-    assert!(id.complete() && id.state().marker(crate::LeaseEpoch(9)).is_none());
+    assert!(id.complete() && id.state().marker(thalweg_types::LeaseEpoch(9)).is_none());
     assert_eq!((id.state().state, id.state().partition_count()), (TransactionState::CompleteCommit, 0));
 }
 
@@ -313,7 +315,7 @@ fn t07_a_timeout_at_the_last_epoch_raises_it_once_and_the_producer_gets_another_
         let (mut id, last) = Id::with_epoch(LAST_PRODUCER_EPOCH);
         id.join(last, 0).unwrap();
         id.time_out();
-        assert_eq!(id.state().marker(crate::LeaseEpoch(1)).unwrap().producer_epoch.get(), i16::MAX);
+        assert_eq!(id.state().marker(thalweg_types::LeaseEpoch(1)).unwrap().producer_epoch.get(), i16::MAX);
         assert!(id.state().time_out(NOW).is_none(), "once");
         if !ask_while_completing {
             assert!(id.complete());

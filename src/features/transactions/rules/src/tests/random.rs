@@ -28,7 +28,7 @@ enum Op {
     Complete,
     /// Another coordinator loads the id from the log.
     Load,
-    /// A call that was answered arrives once more.
+    /// A call that got its response arrives once more.
     Repeat {
         index: usize,
     },
@@ -70,7 +70,7 @@ struct Model {
     joined: BTreeMap<ProducerIdentity, BTreeSet<i32>>,
     /// The transactions whose outcome is decided.
     decided: BTreeMap<ProducerIdentity, Outcome>,
-    answered: Vec<(Call, ProducerIdentity)>,
+    responses: Vec<(Call, ProducerIdentity)>,
 }
 
 impl Model {
@@ -99,7 +99,7 @@ impl Model {
             let decided = self.decided.get(&who);
             assert!(decided.is_none_or(|decided| *decided == outcome), "{call:?} was told another outcome");
         }
-        self.answered.push((call, identity));
+        self.responses.push((call, identity));
     }
 
     fn run(&mut self, op: Op) {
@@ -137,7 +137,7 @@ impl Model {
                 self.id.state = TransactionRecord::decode(&key, value.as_deref()).unwrap().metadata;
             }
             Op::Repeat { index } => {
-                let Some(&(call, identity)) = self.answered.get(index % self.answered.len().max(1)) else {
+                let Some(&(call, identity)) = self.responses.get(index % self.responses.len().max(1)) else {
                     return;
                 };
                 // The outcome of the open transaction must not depend on late calls.
@@ -167,7 +167,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn nothing_is_decided_twice_and_a_repeated_call_gets_the_same_answer(ops in ops(), epoch in 0i16..6) {
+    fn nothing_is_decided_twice_and_a_repeated_call_gets_the_same_response(ops in ops(), epoch in 0i16..6) {
         let mut model = Model::default();
         model.run(Op::TakeOver { process: 0 });
         // Start shortly before the last epoch, so that many histories change the producer id.

@@ -1,9 +1,9 @@
 //! Tests of the stored format. The bytes are those that Kafka's own classes write and read.
 
 use super::*;
-use crate::group::records::RecordError;
-use crate::transaction::records::encode;
+use crate::records::encode;
 use proptest::prelude::*;
+use thalweg_types::shard::RecordError;
 
 fn id() -> TransactionalId {
     TransactionalId::new("app").unwrap()
@@ -101,9 +101,13 @@ fn values_of_version_0_decode() {
 fn unknown_kinds_and_tags_are_skipped_and_damage_is_an_error() {
     let (key, value) = encode(&id(), Some(&committed()));
     let value = value.unwrap();
-    let (marker, _) = crate::group::lease_marker(crate::LeaseEpoch(1), crate::CoordinatorId(1));
+    let (marker, _) =
+        thalweg_types::shard::lease_marker(thalweg_types::LeaseEpoch(1), thalweg_types::CoordinatorId(1));
     let decode = TransactionRecord::decode;
-    assert_eq!(decode(&marker, Some(&value)), Err(RecordError::UnknownKind(crate::group::LEASE_MARKER)));
+    assert_eq!(
+        decode(&marker, Some(&value)),
+        Err(RecordError::UnknownKind(thalweg_types::shard::LEASE_MARKER))
+    );
     for cut in 0..value.len() {
         assert!(decode(&key, Some(&value[..cut])).is_err(), "{cut}");
     }

@@ -1,11 +1,12 @@
 //! Tests of transactions that keep their epoch.
 
 use super::{Id, MAX_BYTES, NO_ID, NOW, joining};
-use crate::transaction::records::TransactionRecord;
-use crate::transaction::requests::{end_in_epoch, join, verify};
-use crate::transaction::shared_epoch::InSharedEpoch;
-use crate::transaction::{Outcome, ProducerIdentity, TransactionalId, UNKNOWN_MARKER};
-use crate::{ErrorCode, LeaseEpoch};
+use crate::ProducerIdentity;
+use crate::records::TransactionRecord;
+use crate::requests::{end_in_epoch, join, verify};
+use crate::shared_epoch::InSharedEpoch;
+use thalweg_types::transaction::{Outcome, TransactionalId, UNKNOWN_MARKER};
+use thalweg_types::{ErrorCode, LeaseEpoch};
 
 const LEASE: LeaseEpoch = LeaseEpoch(3);
 
@@ -58,7 +59,7 @@ fn a_lost_marker_is_replaced_only_if_its_outcome_is_certain() {
     assert_eq!(found, [Some(InSharedEpoch::Unknown), committed, committed, None]);
 }
 
-/// Runs one transaction at a feature level with the history of markers. Returns the number before it.
+/// Runs one transaction and adds its marker to the history. Returns the number before it.
 fn run_with_history(id: &mut Id, who: ProducerIdentity, outcome: Outcome) -> i32 {
     let number = begin(id, who);
     let before = id.state.clone();

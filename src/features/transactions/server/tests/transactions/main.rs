@@ -5,19 +5,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use thalweg_cluster_logs::hooks::{JoinMode, TransactionHook, WriteHooks};
-use thalweg_cluster_logs::testing::{MemoryBroker, client, client_denied, no_hooks, transactional_batch};
-use thalweg_cluster_logs::transaction::Transaction;
-use thalweg_cluster_logs::transaction::TransactionalRecords;
-use thalweg_coordination::testing::from_fn;
-use thalweg_coordination::unexpected_reply;
-use thalweg_core::access::{Operation, Principal, Resource};
-use thalweg_core::{ErrorCode, ProducerId};
+use thalweg_cluster_logs::transaction::{Transaction, TransactionalRecords};
+use thalweg_coordinator_client::testing::from_fn;
+use thalweg_coordinator_client::unexpected_reply;
+use thalweg_memory_logs::{MemoryBroker, client, client_denied, no_hooks, transactional_batch};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_call::Call;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::{ApiError, v1};
-use thalweg_transactions::{ProducerOwners, Transactions, WatchedRecords};
+use thalweg_transactions::{ProducerOwners, Transactions, WatchedWrite};
+use thalweg_types::access::{Operation, Principal, Resource};
+use thalweg_types::{ErrorCode, ProducerId};
 
 const TOPIC: &str = "orders";
 const TRANSACTIONAL_ID: &str = "billing";
@@ -61,7 +60,7 @@ impl Fixture {
     async fn start() -> Fixture {
         let broker = MemoryBroker::start().await;
         broker.create_topic(TOPIC, 1, &[]);
-        let coordinators = from_fn(broker.local().context(), coordinator);
+        let coordinators = from_fn(broker.local().context.clone(), coordinator);
         let transactions = Arc::new(Transactions::new(broker.local(), coordinators, Arc::new(Owners)));
         Fixture { broker, transactions }
     }
@@ -166,8 +165,9 @@ async fn an_abort_in_one_partition_waits_for_a_leader() {
     assert_eq!(error.code, ErrorCode::InvalidTransactionState);
 }
 
-#[test]
-fn only_a_caller_that_may_use_the_transactional_id_can_spoil_its_transaction() {
+#[tokio::test(start_paused = true)]
+async fn only_a_caller_that_may_use_the_transactional_id_can_spoil_its_transaction() {
+    let fixture = Fixture::start().await;
     let request = v1::ProduceRequest {
         topic: TOPIC.into(),
         partition: Some(0),
@@ -176,11 +176,9 @@ fn only_a_caller_that_may_use_the_transactional_id_can_spoil_its_transaction() {
         ..Default::default()
     };
     let is_reported = |denied| {
-        WatchedRecords::of(
-            &client_denied(Operation::Write, denied),
-            TransactionalRecords::of(&request).unwrap(),
-        )
-        .is_some()
+        let caller = client_denied(Operation::Write, denied);
+        WatchedWrite::of_records(&fixture.transactions, &caller, TransactionalRecords::of(&request).unwrap())
+            .is_some()
     };
     assert!(is_reported(Resource::topic(TOPIC)));
     assert!(!is_reported(Resource::transactional_id(TRANSACTIONAL_ID)));

@@ -1,12 +1,13 @@
 //! Segments whose deletion is left to the reclaimer.
 
-use crate::storage::{SimStorage, Storage};
+use crate::storage::Storage;
 use crate::{CommitMode, Log, LogConfig, LogManager, LogManagerConfig};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
-use thalweg_core::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
-use thalweg_core::compression::Compression;
-use thalweg_core::{
+use thalweg_sim_disk::SimStorage;
+use thalweg_types::batch::{BatchBuilder, Limits, ProducerStamp, ValidBatch};
+use thalweg_types::compression::Compression;
+use thalweg_types::{
     BrokerId, ClusterId, LeaderEpoch, Offset, PartitionId, Timestamp, TopicName, TopicPartition,
 };
 

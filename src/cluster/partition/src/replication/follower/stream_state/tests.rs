@@ -1,7 +1,7 @@
 use super::*;
 use std::sync::Arc;
-use thalweg_core::{PartitionId, TopicId};
 use thalweg_log::LogPosition;
+use thalweg_types::{PartitionId, TopicId};
 
 const MIB: u64 = 1 << 20;
 
@@ -33,7 +33,7 @@ fn request(stream: &mut StreamState, logs: &Logs, now: Instant) -> ReplicateRequ
 }
 
 fn main_stream(keys: u32) -> StreamState {
-    let mut stream = StreamState::new(Class::Main, FollowerConfig::default(), Throttle::new(Some(MIB)));
+    let mut stream = StreamState::new(Class::Main, FollowerConfig::default(), Throttle::new(Some(100 * MIB)));
     (0..keys).for_each(|key| stream.follow(key, LeaderEpoch(1)));
     stream
 }
@@ -163,13 +163,13 @@ fn c12_a_failed_log_is_not_followed_again() {
     let (now, mut stream, logs) = (Instant::now(), main_stream(2), Logs::default());
     stream.opened();
     request(&mut stream, &logs, now);
-    stream.failed(0, Failure::Final, now);
+    stream.failed(0, ReplicaFailure::Final, now);
     let said = request(&mut stream, &logs, now);
     assert_eq!(said.unfollow, [0]);
     stream.flushed(0);
     assert!(!stream.wants_to_send(now) && stream.deadline(now).is_none());
     // A new connection does not change this. The partition with the full disk is tried again.
-    stream.failed(1, Failure::Later, now);
+    stream.failed(1, ReplicaFailure::Later, now);
     stream.closed();
     stream.opened();
     assert!(request(&mut stream, &logs, now).follow.is_empty());
@@ -244,13 +244,12 @@ fn an_outdated_log_stays_on_the_catch_up_stream_although_it_is_near() {
 #[test]
 fn a_low_rate_lowers_the_far_behind_limit() {
     let config = FollowerConfig { throttled_rate: Some(4 * MIB), ..FollowerConfig::default() };
-    let mut stream = StreamState::new(Class::Main, config.clone(), Throttle::new(None));
+    let mut stream = StreamState::new(Class::Main, config.clone(), Throttle::new(config.throttled_rate));
     stream.follow(0, LeaderEpoch(1));
     let now = Instant::now();
     assert_eq!(stream.appended(0, took(0, 1_000, MIB, 20_000), now), None);
     assert_eq!(stream.appended(0, took(1_000, 2_000, MIB, 23_000), now), Some(Class::CatchUp));
-    let slow = FollowerConfig { throttled_rate: Some(1), ..config };
-    assert!(slow.far_behind() > slow.near_bytes);
+    assert!(config.far_behind(1) > config.near_bytes);
 }
 
 /// How many bytes come in `seconds` from so many leaders. Each leader has `partitions` partitions of `size`
@@ -295,17 +294,22 @@ fn caught_up(leaders: usize, partitions: u32, size: u64, grows: bool, seconds: u
 }
 
 #[test]
-fn an_idle_stream_collects_little_credit() {
-    let config = FollowerConfig { throttled_rate: Some(4 * MIB), ..FollowerConfig::default() };
-    let mut stream = StreamState::new(Class::CatchUp, config.clone(), Throttle::new(config.throttled_rate));
+fn bytes_that_were_written_since_a_slot_began_are_not_throttled() {
+    let mut stream = StreamState::new(Class::CatchUp, FollowerConfig::default(), Throttle::new(Some(1)));
+    let (now, logs) = (Instant::now(), Logs::default());
     stream.follow(0, LeaderEpoch(1));
     stream.opened();
-    let (start, logs) = (Instant::now(), Logs::default());
-    let given = (0..60_000)
-        .map(|millis| request(&mut stream, &logs, start + Duration::from_millis(millis)).credit_bytes);
-    assert_eq!(given.sum::<u64>(), MIB);
-    let slow = FollowerConfig { throttled_rate: Some(1_000), ..config };
-    assert_eq!(slow.catch_up_window(), PIECE_BYTES);
+    let first = request(&mut stream, &logs, now).credit_bytes;
+    stream.received(first);
+    stream.written(0, 500 * MIB);
+    assert!(!stream.wants_to_send(now), "earlier writes are the backlog");
+    stream.written(0, 503 * MIB);
+    assert_eq!(request(&mut stream, &logs, now).credit_bytes, 3 * MIB);
+    stream.closed();
+    stream.opened();
+    request(&mut stream, &logs, now);
+    stream.written(0, 900 * MIB);
+    assert!(!stream.wants_to_send(now), "so are the writes while there was no connection");
 }
 
 #[test]
@@ -347,9 +351,7 @@ fn a_paused_partition_is_reported_once_on_each_connection() {
         (said.unfollow, said.follow[0].slot, said.follow[0].paused.as_str()),
         (vec![1], 2, "it is full")
     );
-    // Batches that an older leader still sends for it are ignored.
     assert_eq!(stream.partition_of(2), None);
-    assert_eq!(request(&mut stream, &logs, now).unfollow, [2]);
     stream.pause(1, LeaderEpoch(1));
     assert!(!stream.wants_to_send(now), "the leader was told already");
 

@@ -7,14 +7,12 @@ use crate::subscribe::partitions::State;
 use crate::subscribe::progress::Processed;
 use thalweg_cluster_logs::api::partition_error;
 use thalweg_cluster_logs::relay::weight;
-use thalweg_core::group::MemberEpoch;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::positions::Position;
-use thalweg_core::group::state::Partitions;
-use thalweg_core::{ErrorCode, LeaderEpoch, Offset};
 use thalweg_proto::v1::subscribe_request::Command;
 use thalweg_proto::v1::subscribe_response::Event as ClientEvent;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::group::positions::Position;
+use thalweg_types::group::{MemberEpoch, Partitions};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
 
 impl StreamMember {
     /// Handles a message of the relay and queues it for the client.
@@ -31,7 +29,12 @@ impl StreamMember {
         }
         if let Some(error) = &data.error {
             if error.code == ErrorCode::OffsetOutOfRange as i32 {
-                if self.options.reset.query().is_some() {
+                let is_beyond_end =
+                    error.offset_range.as_ref().is_some_and(|range| part.next > range.high_watermark);
+                if is_beyond_end && part.is_at_seek_target() {
+                    // The seek has failed, so its offset must never be committed.
+                    self.positions.seek(&at, Offset::NONE);
+                } else if self.options.reset.query().is_some() {
                     match error.offset_range.as_ref().and_then(|range| range.parted_at) {
                         Some(parted_at) => self.read_again_from(at, parted_at),
                         None => self.find_reset_offset(at),

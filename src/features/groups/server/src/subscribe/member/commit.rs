@@ -1,16 +1,15 @@
 //! Sends the member's commits.
 
 use super::{Committing, StreamMember};
-use crate::call;
-use crate::check;
+use crate::commit_check::Origin;
 use crate::subscribe::commits::{Next, Queued};
+use crate::{call, check};
 use std::sync::Arc;
-use thalweg_core::group::MemberEpoch;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::positions::Position;
-use thalweg_core::{ErrorCode, Offset};
 use thalweg_proto::v1::subscribe_response::Event as ClientEvent;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::group::MemberEpoch;
+use thalweg_types::group::positions::Position;
+use thalweg_types::{ErrorCode, Offset, TopicIdPartition};
 
 impl StreamMember {
     /// Starts an automatic commit of what the client has processed.
@@ -73,6 +72,8 @@ impl StreamMember {
     /// the commit could count for a later membership.
     pub(super) fn send_commit(&mut self, epoch: MemberEpoch, offsets: Vec<v1::OffsetToCommit>) -> Committing {
         self.commits_sent += 1;
+        let are_read = offsets.iter().all(|offset| self.has_read_up_to(offset));
+        let origin = if are_read { Origin::Reads } else { Origin::Client };
         let request = v1::CommitOffsetsRequest {
             group_id: self.options.group.to_string(),
             member_id: self.options.member.to_string(),
@@ -92,8 +93,15 @@ impl StreamMember {
                 let message = "the member is not in the group at the moment; it will join again by itself";
                 return Err(ApiError::new(ErrorCode::UnknownMember, message));
             }
-            call::commit(&groups, &caller, &group, request).await
+            call::commit(&groups, &caller, &group, request, origin).await
         })
+    }
+
+    /// Whether a read of this stream has reached the offset.
+    fn has_read_up_to(&self, offset: &v1::OffsetToCommit) -> bool {
+        let at = self.partitions.find(&offset.topic, offset.partition);
+        let part = at.and_then(|at| self.partitions.get(&at));
+        part.is_some_and(|part| part.epoch.is_some() && offset.offset <= part.next)
     }
 
     pub(super) fn commit_answered(&mut self, outcome: Result<v1::CommitOffsetsResponse, ApiError>) {

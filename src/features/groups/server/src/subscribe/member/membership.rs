@@ -1,22 +1,18 @@
-//! Carries out what the [`Membership`](thalweg_core::group::member::Membership) state machine decides, and
+//! Carries out what the [`Membership`](thalweg_types::group::member::Membership) state machine decides, and
 //! passes the coordinator's answers to it.
 
 use super::{Revocation, StreamMember};
-use crate::call;
-use crate::start_offsets;
 use crate::subscribe::partitions::State;
 use crate::subscribe::taken_over;
+use crate::{call, filter, start_offsets};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::api::millis;
-use thalweg_core::ErrorCode;
-use thalweg_core::group::MemberEpoch;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::member::{Answer, Event, Loss, Outgoing};
-use thalweg_core::group::state::Partitions;
-use thalweg_core::metadata::Refusal;
 use thalweg_proto::v1::subscribe_response::Event as ClientEvent;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::group::member::{Answer, Event, Loss, Outgoing};
+use thalweg_types::group::{MemberEpoch, Partitions};
+use thalweg_types::{ErrorCode, Refusal, TopicIdPartition};
 use tokio::time::Instant;
 
 /// If another process joins with the same member id twice within this time, the stream ends.
@@ -77,6 +73,10 @@ impl StreamMember {
             return;
         }
         let outcome = outcome.and_then(|answer| {
+            // The answer to a member that leaves has no filter.
+            if answer.member_epoch >= MemberEpoch::JOIN.0 {
+                self.relay.set_filter(filter::of_member(&self.groups, &self.caller, &answer)?);
+            }
             Ok(Answer {
                 epoch: MemberEpoch(answer.member_epoch),
                 assignment: answer.assignment.as_ref().map(start_offsets::parse_assignment).transpose()?,

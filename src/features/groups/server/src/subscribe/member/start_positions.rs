@@ -7,11 +7,10 @@ use crate::start_offsets::{self, Start, StartQuery};
 use crate::subscribe::partitions::{MemberPartitions, State};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_core::group::assignor::TopicIdPartition;
-use thalweg_core::group::positions::Position;
-use thalweg_core::{LeaderEpoch, Offset};
 use thalweg_proto::v1;
 use thalweg_proto::v1::subscribe_response::Event as ClientEvent;
+use thalweg_types::group::positions::Position;
+use thalweg_types::{LeaderEpoch, Offset, TopicIdPartition};
 use tokio::time::Instant;
 
 impl StreamMember {

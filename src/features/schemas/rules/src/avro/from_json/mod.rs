@@ -4,7 +4,7 @@ mod union;
 
 use super::binary::{write_bytes, write_count};
 use super::decimal::Decimal;
-use super::simple::{self, Source};
+use super::simple::{self, JsonOrigin};
 use super::types::{Field, Kind, Logical, ROOT, Record, Type, TypeId, Types};
 use crate::data::{Fault, MAX_DEPTH, MAX_JSON_BYTES, Members, Steps, members};
 use crate::shortened;
@@ -16,7 +16,7 @@ const MAX_ENCODED_BYTES: usize = 2 * MAX_JSON_BYTES;
 /// If the schema is a string, the text needs no quotes.
 pub(super) fn encode(types: &Types, text: &str, steps: &mut Steps) -> Result<Vec<u8>, Fault> {
     let mut writer =
-        Writer { types, steps, source: Source::Writer, fitted: 0, is_refused: false, out: Vec::new() };
+        Writer { types, steps, source: JsonOrigin::Writer, fitted: 0, is_refused: false, out: Vec::new() };
     let json = serde_json::from_str::<&RawValue>(text).map(RawValue::get);
     let is_quoted = json.as_ref().is_ok_and(|json| json.starts_with('"'));
     if matches!(types[ROOT].kind, Kind::String) && !is_quoted {
@@ -30,7 +30,7 @@ pub(super) fn encode(types: &Types, text: &str, steps: &mut Steps) -> Result<Vec
 struct Writer<'a> {
     types: &'a Types,
     steps: &'a mut Steps,
-    source: Source,
+    source: JsonOrigin,
     /// How many of the writer's values have fitted their types. It tells how far a branch of a union has come.
     fitted: usize,
     /// Whether a part is ambiguous or over a limit. That is no reason for a union around it to choose another branch.
@@ -64,7 +64,7 @@ impl Writer<'_> {
         let start = self.out.len();
         simple::encode(of, json, self.source, &mut self.out)
             .ok_or_else(|| unexpected(&expected(of), json))?;
-        self.fitted += usize::from(self.source == Source::Writer);
+        self.fitted += usize::from(self.source == JsonOrigin::Writer);
         // A short number can be a long decimal.
         self.steps.spend((self.out.len() - start) / 4)
     }
@@ -90,11 +90,11 @@ impl Writer<'_> {
 
     fn default(&mut self, field: &Field, depth: usize) -> Result<(), Fault> {
         let json = field.default.as_ref().ok_or_else(|| Fault::new("it is missing, and has no default"))?;
-        let outer = std::mem::replace(&mut self.source, Source::Default);
+        let outer = std::mem::replace(&mut self.source, JsonOrigin::Default);
         let written = self.value(field.type_id, json, depth);
         self.source = outer;
         match written {
-            Err(fault) if outer == Source::Writer && !fault.is_within() => {
+            Err(fault) if outer == JsonOrigin::Writer && !fault.is_within() => {
                 Err(Fault::new(format!("it is missing, and its default does not fit: {fault}")))
             }
             other => other,

@@ -4,7 +4,7 @@
 
 use super::{Writer, expected, unexpected};
 use crate::avro::binary::write_count;
-use crate::avro::simple::{Source, rounding};
+use crate::avro::simple::{JsonOrigin, rounding};
 use crate::avro::types::{Kind, Type, TypeId};
 use crate::data::{Fault, Members, members};
 
@@ -36,7 +36,7 @@ impl Writer<'_> {
         let Some((named, inner)) = self.named_branch(&all, &given)? else {
             return self.plain(&all, json, &given, depth);
         };
-        if self.source == Source::Writer && self.types.names_branch(branches) {
+        if self.source == JsonOrigin::Writer && self.types.names_branch(branches) {
             return self.branch(named, inner, depth);
         }
         let as_plain = match self.plain(&all, json, &given, depth) {
@@ -90,7 +90,7 @@ impl Writer<'_> {
             let encoded = self.out.split_off(start);
             let fitted = std::mem::replace(&mut self.fitted, fitted_before);
             match written {
-                Ok(()) if self.source == Source::Default => {
+                Ok(()) if self.source == JsonOrigin::Default => {
                     best = Some(Fit { type_id, encoded, fitted });
                     break;
                 }

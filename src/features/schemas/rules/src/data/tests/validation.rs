@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{Formats, subjects_of_topic};
-use thalweg_core::config::SubjectStrategy::{self, Record, TopicRecord};
+use thalweg_types::config::SubjectStrategy::{self, Record, TopicRecord};
 
 fn check(reader: &mut RecordReader<'_>, rule: Rule, value: &[u8]) -> Result<(), String> {
     let result = reader.validate(("t", rule), (Part::Value, Some(value)), [].into_iter());

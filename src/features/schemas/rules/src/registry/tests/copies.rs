@@ -1,8 +1,8 @@
 //! Copies that meet deletions, early producers and losses.
 
 use super::*;
-use crate::is_history;
-use thalweg_core::Timestamp;
+use crate::registry::records::is_history;
+use thalweg_types::Timestamp;
 
 /// One day after the beginning of 2027.
 const NOW: Timestamp = Timestamp(1_798_848_000_000);

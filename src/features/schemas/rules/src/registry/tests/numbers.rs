@@ -3,9 +3,9 @@
 use super::{ALL, Logged, avro, record, request};
 use crate::registry::records::Key;
 use crate::registry::rounding::rounded_json;
-use thalweg_core::ErrorCode;
 use thalweg_proto::internal::v1::StoredSchema;
 use thalweg_proto::v1::{self, SchemaFormat};
+use thalweg_types::ErrorCode;
 
 const EXACT: &str = "94.52706955539223";
 const ROUNDED: &str = "94.52706955539225";
