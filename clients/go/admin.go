@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"sync"
 	"time"
 
 	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
@@ -162,15 +161,20 @@ type PartitionLag struct {
 
 // GroupLag returns how far a group has read each of its partitions.
 func (c *Client) GroupLag(ctx context.Context, group string) (lags []PartitionLag, _ error) {
-	var answer pb.DescribeGroupsResponse
-	err := c.call(ctx, c.timeout, pb.GroupService_DescribeGroups_FullMethodName, &pb.DescribeGroupsRequest{GroupIds: []string{group}}, &answer)
-	for _, result := range answer.Groups {
-		err = cmp.Or(err, fromField(result.Error))
-		for _, one := range result.Group.GetPartitions() {
-			lags = append(lags, PartitionLag{TopicPartition{one.Topic, one.Partition}, one.CommittedOffset, one.LogEndOffset, one.Lag})
-		}
+	described, err := c.describeGroup(ctx, group)
+	for _, one := range described.GetPartitions() {
+		lags = append(lags, PartitionLag{TopicPartition{one.Topic, one.Partition}, one.CommittedOffset, one.LogEndOffset, one.Lag})
 	}
 	return lags, err.orNil()
+}
+
+func (c *Client) describeGroup(ctx context.Context, group string) (described *pb.GroupDescription, err *Error) {
+	var answer pb.DescribeGroupsResponse
+	err = c.call(ctx, c.timeout, pb.GroupService_DescribeGroups_FullMethodName, &pb.DescribeGroupsRequest{GroupIds: []string{group}}, &answer)
+	for _, result := range answer.Groups {
+		described, err = result.Group, cmp.Or(err, fromField(result.Error))
+	}
+	return described, err
 }
 
 // ResetGroup moves a group without members in these partitions of a topic, or else in all. The zero [Start] is the earliest.
@@ -239,21 +243,16 @@ func (c *Client) bestMetadata(ctx context.Context, request *pb.MetadataRequest, 
 	if err != nil {
 		return best
 	}
-	answers := make([]*pb.MetadataResponse, len(c.connections))
-	var calls sync.WaitGroup
-	for at, connection := range c.connections {
-		if int64(at) != c.current.Load() {
-			// A call that fails has no answer.
-			calls.Go(func() { answers[at], _ = pb.NewClusterServiceClient(connection).Metadata(ctx, request) })
+	// Behind a load balancer, the brokers' own addresses may be closed.
+	withBrokers := c.current.Load().release != nil
+	c.moveToBest(ctx, otherBrokersTime, c.candidates(withBrokers)[1:], request, func(answers []linkAnswer) (chosen *link) {
+		for _, answer := range answers {
+			if isBetter(answer.MetadataResponse, best) {
+				best, chosen = answer.MetadataResponse, answer.link
+			}
 		}
-	}
-	calls.Wait()
-	for at, answer := range answers {
-		if answer != nil && isBetter(answer, best) {
-			best = answer
-			c.current.Store(int64(at))
-		}
-	}
+		return chosen
+	})
 	return best
 }
 

@@ -8,11 +8,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"log/slog"
-	"net"
-	"net/http"
-	"net/url"
 	"os"
 	"strings"
 	"sync"
@@ -22,10 +18,8 @@ import (
 	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
 	"go.opentelemetry.io/otel/attribute"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/protobuf/proto"
 )
 
 const (
@@ -57,18 +51,21 @@ type ClientOptions struct {
 }
 
 // Client is a connection to a cluster. It sends all calls to one address, and moves to the next address when that one
-// fails. Goroutines may share it.
+// fails. If no configured address answers, it moves to another broker of the cluster. Goroutines may share it.
 type Client struct {
-	// The addresses, each with its proxy if it has one.
-	names       []string
-	connections []*grpc.ClientConn
-	current     atomic.Int64
-	token       func(context.Context) (string, error)
-	timeout     time.Duration
-	log         *slog.Logger
-	isClosed    atomic.Bool
-	// Whether a broker below version 0.11 has refused a checkedWrite.
-	hasOlderBroker atomic.Bool
+	configured []*link
+	current    atomic.Pointer[link]
+	// Nil until a broker has answered.
+	cluster atomic.Pointer[cluster]
+	// Starts the lookups of the brokers.
+	firstCall       sync.Once
+	lookupDue       chan struct{}
+	transport       credentials.TransportCredentials
+	allowsPlaintext bool
+	token           func(context.Context) (string, error)
+	timeout         time.Duration
+	log             *slog.Logger
+	isClosed        atomic.Bool
 	// The attributes that name the cluster in spans.
 	server []attribute.KeyValue
 	// The senders of producers that need a flush, as keys.
@@ -106,49 +103,20 @@ func NewClient(addresses string, options *ClientOptions) (*Client, error) {
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.failures.log = c.log
+	c.transport, c.lookupDue = transport, make(chan struct{}, 1)
+	c.allowsPlaintext = o.AllowPlaintextCredentials || os.Getenv("THALWEG_ALLOW_PLAINTEXT_CREDENTIALS") == "true"
 	c.avro, c.json, c.schemas.entries = o.Avro, o.JSON, map[schemaKey]*schemaEntry{}
 	c.clock.start(c.ctx)
 	for address := range strings.SplitSeq(cmp.Or(addresses, os.Getenv("THALWEG_BOOTSTRAP"), "127.0.0.1:9292"), ",") {
-		address = strings.TrimSpace(address)
-		if _, port, err := net.SplitHostPort(address); err != nil || port == "" || strings.Contains(address, "/") {
-			return nil, errors.Join(fmt.Errorf("thalweg: each address must be HOST:PORT: %q", address), c.Close())
-		}
-		if c.token != nil && transport.Info().SecurityProtocol != "tls" {
-			if err := checkPlaintext(address, o.AllowPlaintextCredentials); err != nil {
-				return nil, errors.Join(err, c.Close())
-			}
-		}
-		if c.server == nil {
-			c.server = serverAttributes(address)
-		}
-		name, route := address, grpc.WithNoProxy()
-		if proxy := proxyFor(address); proxy != nil {
-			name, route = address+" through the proxy "+proxy.Host, grpc.EmptyDialOption{}
-		}
-		connection, err := grpc.NewClient("passthrough:///"+address, route,
-			grpc.WithTransportCredentials(transport),
-			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(256<<20)),
-			grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),
-			grpc.WithConnectParams(grpc.ConnectParams{
-				Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second},
-				MinConnectTimeout: 5 * time.Second,
-			}))
+		opened, err := c.open(strings.TrimSpace(address))
 		if err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
-		c.names, c.connections = append(c.names, name), append(c.connections, connection)
+		c.configured = append(c.configured, opened)
 	}
+	c.current.Store(c.configured[0])
+	c.server = serverAttributes(c.configured[0].address)
 	return c, nil
-}
-
-// proxyFor returns the proxy of HTTPS_PROXY and NO_PROXY for an address, or nil. Loopback has none.
-func proxyFor(address string) *url.URL {
-	host, _, _ := net.SplitHostPort(address)
-	if host == "" || strings.HasSuffix("."+strings.ToLower(host), ".localhost") || net.ParseIP(host).IsUnspecified() {
-		return nil
-	}
-	proxy, _ := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: address}})
-	return proxy
 }
 
 // Close is [Client.Shutdown] without a limit of its own. A program must call one of them before it ends, or it loses the
@@ -172,8 +140,8 @@ func (c *Client) Shutdown(ctx context.Context) error {
 		errs = append(errs, s.(*sender).close(ctx))
 	}
 	c.cancel()
-	for _, connection := range c.connections {
-		errs = append(errs, connection.Close())
+	for _, one := range c.configured {
+		errs = append(errs, one.Close())
 	}
 	return errors.Join(errs...)
 }
@@ -183,8 +151,12 @@ func withItemErrors(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "thalweg-item-errors", "in-response")
 }
 
-// authorize adds the token to the context of a call.
+// authorize adds the token and the cluster's id to the context of a call.
 func (c *Client) authorize(ctx context.Context) (context.Context, *Error) {
+	return c.withToken(c.withClusterID(ctx))
+}
+
+func (c *Client) withToken(ctx context.Context) (context.Context, *Error) {
 	if c.token == nil {
 		return ctx, nil
 	}
@@ -201,14 +173,14 @@ func (c *Client) authorize(ctx context.Context) (context.Context, *Error) {
 }
 
 // failed converts the status of a call. It moves to the next address if the fault may be one of this address.
-func (c *Client) failed(at int64, status error, trailers metadata.MD) *Error {
+func (c *Client) failed(at *link, status error, trailers metadata.MD) *Error {
 	if c.ctx.Err() != nil {
 		return &Error{Code: "CLOSED", Message: "the client is closed", MaybeWritten: true}
 	}
-	err := fromStatus(status, trailers, c.names[at])
+	err := fromStatus(status, trailers, at.name)
 	c.lastFailure.Store(err.copy())
-	if err.Code == "CONNECTION_FAILED" || err.Code == "SHUTTING_DOWN" {
-		c.current.CompareAndSwap(at, (at+1)%int64(len(c.names)))
+	if err.isAddressFault() {
+		c.leave(at)
 	}
 	return err
 }
@@ -267,83 +239,15 @@ func (c *Client) attempt(ctx context.Context, timeout time.Duration, method stri
 		return err
 	}
 	var trailers metadata.MD
-	at := c.current.Load()
-	failed := func(status error) *Error {
-		if errors.Is(ctx.Err(), context.Canceled) && c.ctx.Err() == nil {
-			return &Error{Code: "CLOSED", Message: "the context was cancelled", MaybeWritten: true, cause: ctx.Err()}
-		}
-		return c.failed(at, status, trailers)
-	}
-	invoke := func(request any) *Error {
-		if status := c.connections[at].Invoke(authorized, method, request, response, append(options, grpc.Trailer(&trailers))...); status != nil {
-			return failed(status)
-		}
+	at := c.link()
+	status := at.Invoke(authorized, method, request, response, append(options, grpc.Trailer(&trailers))...)
+	if status == nil {
 		return nil
 	}
-	write, isChecked := request.(checkedWrite)
-	if !isChecked {
-		return invoke(request)
+	if errors.Is(ctx.Err(), context.Canceled) && c.ctx.Err() == nil {
+		return &Error{Code: "CLOSED", Message: "the context was cancelled", MaybeWritten: true, cause: ctx.Err()}
 	}
-	if !c.hasOlderBroker.Load() {
-		write.request.Routing = pb.Routing_ROUTING_ANY_RECENT_BROKER
-		if err := invoke(write.request); !err.is("INVALID_REQUEST") || !strings.Contains(err.Message, unknownRouting) {
-			return err
-		}
-		c.hasOlderBroker.Store(true)
-		trailers = nil
-	}
-	write.request.Routing = pb.Routing_ROUTING_UNSPECIFIED
-	return write.attempt(authorized, c.connections[at], response.(*pb.ProduceResponse), &trailers, failed)
-}
-
-// unknownRouting is a part of the message with which a broker below version 0.11 refuses ROUTING_ANY_RECENT_BROKER.
-const unknownRouting = "is not a valid routing"
-
-// checkedWrite is a request with a delay, a condition or message ids. A broker below version 0.11 may not know these
-// options, so the request is one that it refuses. From then on, each write asks its broker first.
-type checkedWrite struct {
-	request       *pb.ProduceRequest
-	hasMessageIDs bool
-}
-
-// attempt writes on a new stream, if its broker knows the options of the write. An earlier call cannot find that out,
-// because a proxy may send each call to another broker.
-func (w checkedWrite) attempt(
-	ctx context.Context, connection *grpc.ClientConn, response *pb.ProduceResponse, trailers *metadata.MD, failed func(error) *Error,
-) *Error {
-	var event *pb.ProduceStreamResponse
-	stream, status := pb.NewProducerServiceClient(connection).ProduceStream(ctx)
-	if status == nil {
-		event, status = stream.Recv()
-	}
-	isSent := status == nil
-	if isSent {
-		if w.hasMessageIDs && !event.GetOpened().GetAcceptsMessageIds() {
-			return &Error{Code: "UNSUPPORTED", Message: "message ids need a broker of version 0.11"}
-		}
-		if !event.GetOpened().GetAcceptsDelaysAndConditions() {
-			return &Error{Code: "UNSUPPORTED", Message: "delays and expected offsets need a broker of version 0.10"}
-		}
-		// Recv reports the failures of these two calls.
-		_ = stream.Send(&pb.ProduceStreamRequest{Produce: w.request})
-		_ = stream.CloseSend()
-		event, status = stream.Recv()
-	}
-	if status != nil {
-		if stream != nil {
-			*trailers = stream.Trailer()
-		}
-		err := failed(status)
-		err.MaybeWritten = isSent
-		return err
-	}
-	// A stream that is not read to its end is reset, and servers limit the rate of resets.
-	_, _ = stream.Recv()
-	if refusal := event.GetAck().GetError(); refusal != nil {
-		return fromAck(refusal)
-	}
-	proto.Merge(response, event.GetAck().GetResponse())
-	return nil
+	return c.failed(at, status, trailers)
 }
 
 func orZero[T any](options *T) T {

@@ -37,7 +37,8 @@ type ConsumerOptions struct {
 	SessionTimeout time.Duration
 	// InstanceID makes the member static: it keeps its partitions through a restart within the session timeout.
 	InstanceID string
-	// ManualCommit lets only [Consumer.Commit] commit. By default, finished records are committed.
+	// ManualCommit lets only [Consumer.Commit] commit the records that the application gets. By default, finished records
+	// are committed.
 	ManualCommit bool
 	// OnAssigned gets the member's new partitions, before their first record. It may call [Consumer.SeekTo].
 	OnAssigned PartitionsFunc
@@ -140,6 +141,7 @@ func (c *Consumer) Records(ctx context.Context) iter.Seq2[*Record, error] {
 //
 // Each transaction commits the sent messages together with the offsets of their input. After an aborted transaction,
 // the handler gets that input again. If the handler fails, the transaction is aborted, and Transform returns HANDLER_FAILED.
+// After a retriable [Error] other than UNKNOWN_TOPIC, it goes on.
 //
 // Of two processes with the same ids, one goes on. With an InstanceID, the later one gets FENCED_INSTANCE. Otherwise the
 // earlier one gets PRODUCER_FENCED.
@@ -186,9 +188,9 @@ func transformJob(ctx context.Context, s *subscription, j *job, producer *Transa
 			records := j.records[handled : handled+1]
 			handle := func(ctx context.Context) error { return handler(ctx, &records[0], transaction) }
 			if err := s.client.traced(ctx, handlerCall{records: records, group: s.memberOptions.GroupId}, handle); err != nil {
-				// An outage during a Send is retried.
-				if failure, _ := errors.AsType[*Error](err); failure.is("CONNECTION_FAILED") {
-					return failure
+				// A transient error, as of a Send, is retried.
+				if isTransient(err) {
+					return err
 				}
 				return handlerFailed(records, err)
 			}

@@ -1,18 +1,17 @@
 package thalweg
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
 	"os"
 	"strings"
-	"unicode/utf16"
 
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 )
@@ -29,25 +28,19 @@ func TokenFile(path string) func(context.Context) (string, error) {
 // readText reads a text file, also if it was saved on Windows.
 func readText(path string) ([]byte, error) {
 	data, err := os.ReadFile(path)
-	var order binary.ByteOrder = binary.LittleEndian
-	if bytes.HasPrefix(data, []byte{0xfe, 0xff}) {
-		order = binary.BigEndian
-	} else if !bytes.HasPrefix(data, []byte{0xff, 0xfe}) {
-		return bytes.TrimPrefix(data, []byte("\ufeff")), err
+	if err != nil {
+		return nil, err
 	}
-	var units []uint16
-	for at := 2; at+1 < len(data); at += 2 {
-		units = append(units, order.Uint16(data[at:]))
-	}
-	return []byte(string(utf16.Decode(units))), err
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
+	return text, err
 }
 
 // checkPlaintext refuses to send a token over a network without TLS, unless the application allows that.
-func checkPlaintext(address string, isAllowed bool) error {
+func (c *Client) checkPlaintext(address string) error {
 	host, _, _ := net.SplitHostPort(address)
 	// Names other than localhost can have any address.
 	isLoopback := strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
-	if isLoopback || isAllowed || os.Getenv("THALWEG_ALLOW_PLAINTEXT_CREDENTIALS") == "true" {
+	if c.token == nil || c.transport.Info().SecurityProtocol == "tls" || isLoopback || c.allowsPlaintext {
 		return nil
 	}
 	return fmt.Errorf("thalweg: without TLS, everyone on the network to %s could read the token; set TLS or "+

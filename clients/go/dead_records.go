@@ -129,8 +129,8 @@ type RefusedLetter struct {
 	Err       *Error
 }
 
-// RedriveDeadLetters writes the letters of jobs that are still dead to their topics again, where all groups read them.
-// Other queues skip the copies, except in compacted topics.
+// RedriveDeadLetters writes the letters of jobs that are still dead to their topics again.
+// Only this queue gets the copies. All other readers skip them.
 // The options may be nil.
 func (c *Client) RedriveDeadLetters(ctx context.Context, group string, options *RedriveOptions) (result Redrive, _ error) {
 	o := orZero(options)

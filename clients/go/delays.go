@@ -23,6 +23,8 @@ func (m *Message) isDelayed() bool { return m.Delay != 0 || !m.DeliverAt.IsZero(
 func (m *Message) delayHeaders() ([]*pb.Header, *Error) {
 	hasTime := !m.DeliverAt.IsZero()
 	switch {
+	case m.Replace && (!m.isDelayed() || m.Key == nil || m.DelayID == "" && m.id() == ""):
+		return nil, invalid("Replace needs a delay, a Key, and DelayID or MessageID")
 	case !m.isDelayed() && m.DelayID == "":
 		return nil, nil
 	case !m.isDelayed():
@@ -44,6 +46,9 @@ func (m *Message) delayHeaders() ([]*pb.Header, *Error) {
 	if m.DelayID != "" {
 		headers = append(headers, &pb.Header{Key: "thalweg-delay-id", Value: []byte(m.DelayID)})
 	}
+	if m.Replace {
+		headers = append(headers, &pb.Header{Key: "thalweg-delay-replace", Value: []byte("true")})
+	}
 	return headers, nil
 }
 
@@ -64,22 +69,24 @@ func dueMs(delay time.Duration, at time.Time) (int64, *Error) {
 
 // isDelayHeader tells whether the header names a delay. A record that is delayed again may still have one.
 func isDelayHeader(header *pb.Header) bool {
-	return header.Key == "thalweg-delay" || header.Key == "thalweg-deliver-at" || header.Key == "thalweg-delay-id"
+	return slices.Contains([]string{"thalweg-delay", "thalweg-deliver-at", "thalweg-delay-id", "thalweg-delay-replace"}, header.Key)
 }
 
 // Cancellation is the result of [Client.CancelDelayed]. The numbers can be too low if the client had to repeat the call.
 type Cancellation struct {
 	// Cancelled counts the records that never appear in the topic.
 	Cancelled int64
-	// TooLate counts the records whose delivery has begun. Records that are already delivered do not count.
+	// TooLate counts the records whose delivery has begun. The call then fails, unless the broker is of version 0.11.
 	TooLate int64
 }
 
-// CancelDelayed cancels the delayed records that have one of these ids, after this client's earlier sends.
+// CancelDelayed cancels the delayed records that have one of these ids, after this client's earlier sends. It fails with
+// RECORD_NOT_PENDING if an id has no waiting record, or the delivery of one has begun. The other records are then cancelled.
 func (c *Client) CancelDelayed(ctx context.Context, topic string, ids ...string) (result Cancellation, _ error) {
 	if err := c.waitForSends(ctx, topic); err != nil {
 		return result, err
 	}
+	var failure *Error
 	for some := range slices.Chunk(ids, delayPage) {
 		var answer pb.CancelDelayedRecordsResponse
 		request := &pb.CancelDelayedRecordsRequest{Topic: topic, Ids: some}
@@ -88,20 +95,22 @@ func (c *Client) CancelDelayed(ctx context.Context, topic string, ids ...string)
 		}
 		result.Cancelled += int64(answer.Cancelled)
 		result.TooLate += int64(answer.TooLate)
+		failure = cmp.Or(failure, fromField(answer.Error))
 	}
-	return result, nil
+	return result, failure.orNil()
 }
 
-// Rescheduling is the result of [Client.RescheduleDelayed]. Both numbers are 0 if no record with the id waits.
+// Rescheduling is the result of [Client.RescheduleDelayed].
 type Rescheduling struct {
 	// Rescheduled counts the records that have the new time.
 	Rescheduled int64
-	// TooLate counts the records whose delivery has begun.
+	// TooLate counts the records whose delivery has begun. The call then fails, unless the broker is of version 0.11.
 	TooLate int64
 }
 
 // RescheduleDelayed atomically gives the delayed records with this id a new delay, which counts from now. It is ordered
-// after this client's earlier sends.
+// after this client's earlier sends. It fails with RECORD_NOT_PENDING if no such record waits, or the delivery of one
+// has begun.
 func (c *Client) RescheduleDelayed(ctx context.Context, topic, id string, delay time.Duration) (Rescheduling, error) {
 	ms, err := dueMs(delay, time.Time{})
 	if err != nil {
@@ -130,7 +139,7 @@ func (c *Client) reschedule(ctx context.Context, request *pb.RescheduleDelayedRe
 	}
 	var answer pb.RescheduleDelayedRecordsResponse
 	err := c.call(ctx, c.timeout, pb.DelayService_RescheduleDelayedRecords_FullMethodName, request, &answer)
-	return Rescheduling{int64(answer.Rescheduled), int64(answer.TooLate)}, err.orNil()
+	return Rescheduling{int64(answer.Rescheduled), int64(answer.TooLate)}, cmp.Or(err, fromField(answer.Error)).orNil()
 }
 
 // waitForSends waits until the earlier messages for a topic are written or have failed. Flush still reports failures.

@@ -70,6 +70,9 @@ func (e *Error) copy() *Error { return new(*e) }
 // is tells whether there is an error, and it has one of the codes.
 func (e *Error) is(codes ...string) bool { return e != nil && slices.Contains(codes, e.Code) }
 
+// isAddressFault tells whether another address may serve the call.
+func (e *Error) isAddressFault() bool { return e.is("CONNECTION_FAILED", "SHUTTING_DOWN") }
+
 // orNil avoids an interface that holds a nil pointer.
 func (e *Error) orNil() error {
 	if e == nil {
@@ -82,6 +85,9 @@ func (e *Error) orNil() error {
 func fromStatus(err error, trailers metadata.MD, address string) *Error {
 	s := status.Convert(err)
 	trailer := func(name string) string { return strings.Join(trailers.Get("thalweg-"+name), "") }
+	if trailer("other-cluster") == "true" {
+		return &Error{Code: "CONNECTION_FAILED", Message: address + " belongs to another cluster; if yours was replaced, restart the client", Retriable: true}
+	}
 	if code := trailer("error-code"); code != "" {
 		// Only OFFSET_CONFLICT has an end offset.
 		endOffset, _ := strconv.ParseInt(trailer("end-offset"), 10, 64)
@@ -101,12 +107,4 @@ func fromField(err *pb.Error) *Error {
 	}
 	code := strings.TrimPrefix(err.Code.String(), "ERROR_CODE_")
 	return &Error{Code: code, Message: err.Message, Retriable: err.Retriable, EndOffset: err.GetEndOffset(), MayFitLater: err.MayFitLater}
-}
-
-// fromAck converts the refusal of a write on a stream. Unlike a status, it does not tell whether the write may count.
-func fromAck(field *pb.Error) *Error {
-	err := fromField(field)
-	err.MaybeWritten = err.Retriable && field.NotLeader == nil &&
-		!err.is("UNKNOWN_TOPIC", "UNKNOWN_PARTITION", "LEADER_NOT_AVAILABLE", "NOT_ENOUGH_REPLICAS", "THROTTLED")
-	return err
 }

@@ -1,4 +1,4 @@
-// What only the Go library has. scripts/check-conformance runs these tests with a server.
+// What only the Go library has. tools/check-conformance runs these tests with a server.
 package thalweg
 
 import (
@@ -7,6 +7,7 @@ import (
 	"errors"
 	"iter"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -107,6 +108,17 @@ func TestFlushReportsEachFailureThatNobodyHasSeen(t *testing.T) {
 	expectCode(t, err, "MESSAGE_TOO_LARGE")
 	expectCode(t, producer.Flush(t.Context()), "MESSAGE_TOO_LARGE")
 	must(t, producer.Flush(t.Context()))
+}
+
+func TestATokenFileMayHaveAByteOrderMark(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "token")
+	for _, content := range []string{"ab", "\xef\xbb\xbfab", "\xff\xfea\x00b\x00", "\xfe\xff\x00a\x00b"} {
+		must(t, os.WriteFile(path, []byte(content), 0o600))
+		token, err := TokenFile(path)(t.Context())
+		if must(t, err); token != "ab" {
+			t.Fatalf("%q is read as %q", content, token)
+		}
+	}
 }
 
 func TestACancelledTransactionIsAborted(t *testing.T) {
@@ -234,8 +246,8 @@ func TestADurationWithoutAUnitAndAnOptionWithoutAnEffectAreRefused(t *testing.T)
 		run(ConsumerOptions{JobTimeout: 3600}, BatchOptions{}),
 		run(ConsumerOptions{SessionTimeout: 45}, BatchOptions{}),
 		run(ConsumerOptions{}, BatchOptions{MaxWait: 1}),
-		run(ConsumerOptions{}, BatchOptions{RunOptions: RunOptions{RetryPause: 200}}),
-		run(ConsumerOptions{}, BatchOptions{RunOptions: RunOptions{MaxRetryPause: 10}}),
+		run(ConsumerOptions{}, BatchOptions{RetryPause: 200}),
+		run(ConsumerOptions{}, BatchOptions{MaxRetryPause: 10}),
 	} {
 		if expectCode(t, err, "INVALID_REQUEST"); !strings.Contains(err.Error(), "time.Second") {
 			t.Error(err)
@@ -243,7 +255,7 @@ func TestADurationWithoutAUnitAndAnOptionWithoutAnEffectAreRefused(t *testing.T)
 	}
 	must(t, send(ProducerOptions{Linger: 500 * time.Microsecond}, Message{}))
 
-	expectCode(t, run(ConsumerOptions{}, BatchOptions{RunOptions: RunOptions{Attempts: 1, RetryPause: time.Second}}), "INVALID_REQUEST")
+	expectCode(t, run(ConsumerOptions{}, BatchOptions{Attempts: 1, RetryPause: time.Second}), "INVALID_REQUEST")
 	committing := client.Consumer(topic, []string{topic}, &ConsumerOptions{CommitInterval: time.Second})
 	handler := func(context.Context, *Record, *Transaction) error { return nil }
 	expectCode(t, committing.Transform(ctx, client.TransactionalProducer(topic, nil), handler), "INVALID_REQUEST")

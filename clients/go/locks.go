@@ -43,8 +43,6 @@ type pendingSettlement struct {
 	isRepeated bool
 }
 
-func (p pendingSettlement) isSnooze() bool { return p.Outcome == pb.Outcome_OUTCOME_SNOOZE }
-
 // locks is the state of a queue's worker: its locks, their settlements, and its credit. It does no I/O.
 type locks struct {
 	log         *slog.Logger
@@ -90,8 +88,8 @@ func (s *locks) disconnect() {
 	clear(s.unanswered)
 }
 
-// hold adds the lock of a delivered record. If the handler of an earlier delivery still runs, it gets the lock, and hold
-// returns nil.
+// hold adds the lock of a delivered record. If the handler of an earlier delivery still runs and has not timed out, it
+// gets the lock, and hold returns nil.
 func (s *locks) hold(delivery *pb.Delivery, record *Record, now time.Time) *lock {
 	s.credit--
 	interval := time.Duration(delivery.LockMs) * time.Millisecond / 3
@@ -99,7 +97,7 @@ func (s *locks) hold(delivery *pb.Delivery, record *Record, now time.Time) *lock
 		TopicPartition: TopicPartition{record.Topic, record.Partition}, offset: record.Offset, timestamp: record.Timestamp,
 		deliveryCount: delivery.DeliveryCount, id: delivery.LockId, renewInterval: interval, renewAt: now.Add(interval),
 	}
-	if earlier := s.earlierDelivery(l); earlier != nil {
+	if earlier := s.earlierDelivery(l, now); earlier != nil {
 		earlier.id, earlier.renewInterval, earlier.renewAt = l.id, l.renewInterval, l.renewAt
 		return nil
 	}
@@ -110,13 +108,14 @@ func (s *locks) hold(delivery *pb.Delivery, record *Record, now time.Time) *lock
 	return l
 }
 
-func (s *locks) earlierDelivery(next *lock) *lock {
+func (s *locks) earlierDelivery(next *lock, now time.Time) *lock {
 	if next.deliveryCount == 1 {
 		return nil
 	}
 	for l := range s.held {
 		isSame := l.offset == next.offset && l.TopicPartition == next.TopicPartition && l.timestamp.Equal(next.timestamp)
-		if isSame && l.deliveryCount < next.deliveryCount {
+		isInTime := l.timeoutAt.IsZero() || now.Before(l.timeoutAt)
+		if isSame && isInTime && l.deliveryCount < next.deliveryCount {
 			return l
 		}
 	}
@@ -129,7 +128,7 @@ func (s *locks) isBusy() bool { return len(s.held) > len(s.stuck) }
 // settled applies an answer. It returns an error that ends the worker.
 func (s *locks) settled(answer *pb.WorkSettled, now time.Time) *Error {
 	sent := s.unanswered[answer.SettleId]
-	if answer.Error != nil && !answer.Error.Retriable && !slices.ContainsFunc(sent, pendingSettlement.isSnooze) {
+	if answer.Error != nil && !answer.Error.Retriable {
 		return fromField(answer.Error)
 	}
 	failures := map[int]*pb.Error{}
@@ -142,9 +141,6 @@ func (s *locks) settled(answer *pb.WorkSettled, now time.Time) *Error {
 			s.failed = append(s.failed, pendingSettlement{one.Settlement, one.lock, true})
 		case err == nil:
 			one.lock.renewAt = now.Add(one.lock.renewInterval)
-		case one.isSnooze() && !err.is("LOCK_LOST"):
-			s.log.Warn("thalweg: cannot snooze a job, so its delivery counts", "topic", one.Topic, "partition", one.Partition, "offset", one.Offset, "error", err)
-			s.add(one.lock, &pb.Settlement{Outcome: pb.Outcome_OUTCOME_RELEASE, DurationMs: one.DurationMs, Reason: one.Reason})
 		case !s.isObsolete(one):
 			write := s.log.Warn
 			if one.isRepeated && !s.held[one.lock] {
@@ -202,12 +198,7 @@ func (s *locks) request(isStopping bool) *pb.WorkRequest {
 		request.Credit, s.credit = uint32(free), s.credit+free
 	}
 	s.unsent = slices.DeleteFunc(s.unsent, s.isObsolete)
-	count := 0
-	// A broker that does not know snoozes refuses their whole message.
-	for count < min(len(s.unsent), settlementsPerRequest) && s.unsent[count].isSnooze() == s.unsent[0].isSnooze() {
-		count++
-	}
-	if count > 0 {
+	if count := min(len(s.unsent), settlementsPerRequest); count > 0 {
 		s.settleID++
 		request.SettleId = s.settleID
 		s.unanswered[s.settleID], s.unsent = s.unsent[:count:count], s.unsent[count:]

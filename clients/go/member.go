@@ -45,8 +45,10 @@ type partitionState struct {
 	leaderEpoch int32
 	committed   int64
 	// The offset and the leader epoch that the application has asked to commit.
-	marked                     int64
-	markedEpoch                int32
+	marked      int64
+	markedEpoch int32
+	// The offset of the application's last record or seek, until it has asked to commit that. Otherwise -1.
+	lastUnmarked               int64
 	chunks                     []chunk
 	queuedBytes, queuedRecords int
 	// The number of the last seek on this stream. Events with a lower tag are outdated.
@@ -231,6 +233,9 @@ func (m *member) assign(assigned *pb.AssignedPartition) *partitionState {
 	if !p.isResumed || p.marked < assigned.Offset {
 		p.marked, p.markedEpoch = assigned.Offset, -1
 	}
+	if !seeksAgain && (!p.isResumed || p.lastUnmarked < assigned.Offset) {
+		p.lastUnmarked = -1
+	}
 	p.topicID, p.committed, p.lastSeek = assigned.TopicId, assigned.Offset, 0
 	p.isReading, p.isOwned, p.isAnnounced, p.isSought = true, true, !m.isStopping, seeksAgain
 	m.reading++
@@ -336,6 +341,7 @@ func (m *member) seek(at place, offset int64) *Error {
 		p.beforeSeek = &position{p.done, p.leaderEpoch}
 	}
 	p.generation++
+	p.lastUnmarked = offset
 	p.done, p.leaderEpoch, p.isSought, p.isResumed = offset, -1, true, false
 	if p.isReading {
 		p.chunks, p.queuedRecords = nil, 0
@@ -362,10 +368,22 @@ func (m *member) stopReading(p *partitionState) {
 	m.grant()
 }
 
+// failedSeek takes back a seek beyond the end, so that it is not committed. It returns the error that ends the consumer.
+func (p *partitionState) failedSeek() *Error {
+	text := fmt.Sprintf("the seek to %d is after the end of %v", p.done, place{p.topic, p.partition})
+	p.done, p.leaderEpoch, p.marked, p.markedEpoch = p.committed, -1, p.committed, -1
+	return &Error{Code: "OFFSET_OUT_OF_RANGE", Message: text}
+}
+
 func (m *member) receive(data *pb.PartitionData) *Error {
 	at := place{data.Topic, data.Partition}
-	if data.Error != nil {
-		m.log.Warn("thalweg: cannot read a partition; retrying", "partition", at.String(), "error", fromField(data.Error))
+	p := m.partitions[at]
+	isCurrent := p != nil && p.isReading && data.Tag >= p.lastSeek
+	if err := fromField(data.Error); err != nil {
+		if isCurrent && err.is("OFFSET_OUT_OF_RANGE") {
+			return p.failedSeek()
+		}
+		m.log.Warn("thalweg: cannot read a partition; retrying", "partition", at.String(), "error", err)
 		return nil
 	}
 	received := chunk{records: decode(data), nextOffset: data.NextOffset, leaderEpoch: -1}
@@ -379,12 +397,10 @@ func (m *member) receive(data *pb.PartitionData) *Error {
 		}
 	}
 	m.credit -= received.size
-	if p := m.partitions[at]; p != nil && p.isReading && data.Tag >= p.lastSeek {
+	if isCurrent {
 		if p.isSought && !p.isResumed && len(received.records) > 0 && received.records[0].Offset < p.done {
-			// The broker has begun again at the first record. Neither that nor the seek may be committed.
-			text := fmt.Sprintf("the seek to %d is after the end of %v", p.done, at)
-			p.done, p.leaderEpoch, p.marked, p.markedEpoch = p.committed, -1, p.committed, -1
-			return &Error{Code: "OFFSET_OUT_OF_RANGE", Message: text}
+			// A broker of version 0.11 has begun again at the first record.
+			return p.failedSeek()
 		}
 		// An event without records costs no credit, but it takes memory.
 		received.size = max(received.size, recordCredit)
@@ -457,6 +473,9 @@ func (m *member) pop(j *job, limit int) []Record {
 	c := &p.chunks[0]
 	taken := min(limit, len(c.records))
 	records := c.records[:taken:taken]
+	if taken > 0 {
+		p.lastUnmarked = records[taken-1].Offset
+	}
 	j.nextOffset, j.leaderEpoch, p.queuedRecords = c.nextOffset, c.leaderEpoch, p.queuedRecords-taken
 	if c.records = c.records[taken:]; len(c.records) > 0 {
 		j.nextOffset = records[taken-1].Offset + 1
@@ -522,6 +541,7 @@ func (m *member) finish(j *job) {
 		m.finish(other)
 	}
 	j.advance()
+	p.markSkipped()
 	p.job, p.beforeSeek = nil, nil
 	m.schedule(p)
 }
@@ -530,6 +550,13 @@ func (m *member) finish(j *job) {
 func (j *job) advance() {
 	if p := j.partition; j.generation == p.generation && (!p.isResumed || j.nextOffset >= p.done) {
 		p.done, p.leaderEpoch = j.nextOffset, j.leaderEpoch
+	}
+}
+
+// markSkipped lets the next commit include the offsets that the broker has skipped, if no record before them is unmarked.
+func (p *partitionState) markSkipped() {
+	if p.isOwned && p.lastUnmarked < 0 && p.done > p.marked {
+		p.marked, p.markedEpoch = p.done, p.leaderEpoch
 	}
 }
 
@@ -544,6 +571,7 @@ func (m *member) mark(records []*Record, marksAll bool) bool {
 			}
 			if p.isOwned {
 				p.marked, p.markedEpoch, p.beforeSeek = p.done, p.leaderEpoch, nil
+				p.lastUnmarked = -1
 			} else if offset, _ := m.toCommit(p); p.done > offset {
 				gone[p.String()], p.done, p.leaderEpoch = true, p.marked, p.markedEpoch
 			}
@@ -564,11 +592,17 @@ func (m *member) mark(records []*Record, marksAll bool) bool {
 		if after > p.done {
 			// The record is from before a seek or a revocation.
 			gone[at.String()] = true
-		} else if after > p.marked || p.isSought {
+			continue
+		}
+		if after > p.marked || p.isSought {
 			if p.marked, p.markedEpoch = after, -1; after == p.done {
 				p.markedEpoch = p.leaderEpoch
 			}
 		}
+		if record.Offset >= p.lastUnmarked {
+			p.lastUnmarked = -1
+		}
+		p.markSkipped()
 	}
 	if len(gone) > 0 {
 		m.log.Warn("thalweg: some records are not committed, and will be read again", "partitions", slices.Sorted(maps.Keys(gone)))

@@ -20,6 +20,17 @@ type Queue struct {
 	IsPaused bool
 	// Backlog counts the waiting and running jobs, for autoscalers. It is nil if it is not known.
 	Backlog *int64
+	// Tenants are the 10 largest tenants of a fair queue, largest first. It is empty unless the caller may read all its topics.
+	Tenants []QueueTenant
+}
+
+// QueueTenant counts the unfinished jobs of one tenant of a fair queue.
+type QueueTenant struct {
+	// Name has the first 256 bytes of the key or header. It is nil if the jobs have none, or if it could not be read in time.
+	Name []byte
+	// IsUnnamed tells whether the jobs name no tenant.
+	IsUnnamed                 bool
+	Waiting, Locked, Retrying int64
 }
 
 // QueuePartition counts the records of a queue in one partition by their state.
@@ -32,9 +43,16 @@ type QueuePartition struct {
 	Problem string
 	// DeadTotal counts the jobs that have died.
 	DeadTotal int64
-	// These totals count accepted jobs, retries, and jobs that were deleted from their topic before they were done. They
-	// are nil below feature level 19.
+	// These totals count accepted jobs, retries, and jobs that were deleted from their topic before they were done.
 	AcceptedTotal, RetriedTotal, ExpiredTotal *int64
+	// IsPartial tells whether more records may wait than Waiting says, for example because the leader does not answer.
+	IsPartial bool
+	// SkippedTotal counts the records that the queue's filter has skipped.
+	SkippedTotal *int64
+	// Priority is the rank of the topic: 1 is the highest. It is 0 if the queue has no priorities.
+	Priority int
+	// IsLookaheadFull tells whether the filter and fairness do not see all waiting records yet.
+	IsLookaheadFull bool
 }
 
 // ConfigureQueue sets some settings of a queue, and brings the defaults of others back. It creates the queue if necessary.
@@ -46,8 +64,9 @@ func (c *Client) ConfigureQueue(ctx context.Context, group string, set map[strin
 
 // DescribeQueue returns the settings of a queue, and counts its workers and records.
 func (c *Client) DescribeQueue(ctx context.Context, group string) (*Queue, error) {
+	request := &pb.DescribeQueueRequest{GroupId: group, WithTenants: true}
 	var answer pb.DescribeQueueResponse
-	if err := c.call(ctx, c.timeout, pb.QueueService_DescribeQueue_FullMethodName, &pb.DescribeQueueRequest{GroupId: group}, &answer); err != nil {
+	if err := c.call(ctx, c.timeout, pb.QueueService_DescribeQueue_FullMethodName, request, &answer); err != nil {
 		return nil, err
 	}
 	queue := &Queue{Group: group, Workers: len(answer.Workers), Settings: map[string]string{}, IsPaused: answer.IsPaused, Backlog: answer.Backlog}
@@ -58,8 +77,12 @@ func (c *Client) DescribeQueue(ctx context.Context, group string) (*Queue, error
 		at, age := TopicPartition{one.Topic, one.Partition}, time.Duration(one.GetOldestAgeMs())*time.Millisecond
 		queue.Partitions = append(queue.Partitions, QueuePartition{
 			at, one.Waiting, one.Locked, one.Retrying, one.Dead, age, one.Problem,
-			one.DeadTotal, one.AcceptedTotal, one.RetriedTotal, one.ExpiredTotal,
+			one.DeadTotal, one.AcceptedTotal, one.RetriedTotal, one.ExpiredTotal, one.StartOffset == nil || one.LogEndOffset == nil,
+			one.SkippedTotal, int(one.Priority), one.IsLookaheadFull,
 		})
+	}
+	for _, one := range answer.Tenants {
+		queue.Tenants = append(queue.Tenants, QueueTenant{one.Name, one.IsUnnamed, one.Waiting, one.Locked, one.Retrying})
 	}
 	return queue, nil
 }

@@ -50,6 +50,8 @@ type ReadOptions struct {
 	UntilEnd bool
 	// ReadUncommitted also gives the records of open and aborted transactions.
 	ReadUncommitted bool
+	// Filter lets the broker skip the records that fail it, such as "key=order-7". Default: none.
+	Filter string
 }
 
 // Read reads a topic without a group until the context ends, and commits nothing. Each partition's records come in
@@ -107,7 +109,7 @@ func (r *reader) begin(ctx context.Context) *Error {
 		return err
 	}
 	start := r.options.Start
-	firsts, err := r.offsets(ctx, start, r.options.ReadUncommitted, partitions...)
+	firsts, err := r.offsets(ctx, start, false, partitions...)
 	if err != nil {
 		return err
 	}
@@ -128,21 +130,22 @@ func (r *reader) begin(ctx context.Context) *Error {
 	return nil
 }
 
-// stableEnds returns the ends of the partitions. With UntilEnd, these are the ends of all acknowledged records, once no
-// open transaction hides records before them.
+// stableEnds returns the ends of the partitions. With UntilEnd, these are the ends of all acknowledged records, once they
+// are replicated and no open transaction hides them.
 func (r *reader) stableEnds(ctx context.Context, partitions []int32) (map[int32]int64, *Error) {
-	ends, err := r.offsets(ctx, AtLatest(), r.options.UntilEnd || r.options.ReadUncommitted, partitions...)
+	ends, err := r.offsets(ctx, AtLatest(), r.options.UntilEnd, partitions...)
 	if err != nil || !r.options.UntilEnd {
 		return ends, err
 	}
 	for began := r.client.clock.now(); ; sleep(ctx, readRetryPause) {
-		stable, err := r.offsets(ctx, AtLatest(), r.options.ReadUncommitted, partitions...)
+		stable, err := r.offsets(ctx, AtLatest(), false, partitions...)
 		held := slices.IndexFunc(partitions, func(index int32) bool { return stable[index] < ends[index] })
 		if err != nil || held < 0 {
 			return ends, err
 		}
 		if r.client.clock.since(began) > r.client.timeout {
-			text := fmt.Sprintf("an open transaction hides records of %s-%d; end it, or read again later", r.topic, partitions[held])
+			cause := "an open transaction hides them, or they are not replicated yet"
+			text := fmt.Sprintf("records of %s-%d cannot be read: %s; read again later", r.topic, partitions[held], cause)
 			return nil, &Error{Code: "WAIT_TIMED_OUT", Message: text, Retriable: true}
 		}
 	}
@@ -156,9 +159,10 @@ func (r *reader) hasEnded(position *pb.FetchPartition) bool {
 	return r.options.UntilEnd && position.Offset >= r.ends[position.Partition]
 }
 
-// offsets looks a start up. For a start at an offset, it returns the first offsets.
-func (r *reader) offsets(ctx context.Context, start Start, uncommitted bool, partitions ...int32) (map[int32]int64, *Error) {
-	request := &pb.ListOffsetsRequest{IsolationLevel: isolation(uncommitted)}
+// offsets looks a start up. For a start at an offset, it returns the first offsets. With acknowledged, the end
+// includes the records that cannot be read yet.
+func (r *reader) offsets(ctx context.Context, start Start, acknowledged bool, partitions ...int32) (map[int32]int64, *Error) {
+	request := &pb.ListOffsetsRequest{IsolationLevel: isolation(acknowledged || r.options.ReadUncommitted)}
 	for _, index := range partitions {
 		one := &pb.ListOffsetsPartition{Topic: r.topic, TopicId: r.topicID, Partition: index, Spec: cmp.Or(start.spec, pb.OffsetSpec_OFFSET_SPEC_EARLIEST)}
 		if !start.isOffset {
@@ -171,7 +175,11 @@ func (r *reader) offsets(ctx context.Context, start Start, uncommitted bool, par
 		err := r.client.call(ctx, r.client.timeout, pb.ConsumerService_ListOffsets_FullMethodName, request, &answer)
 		offsets := map[int32]int64{}
 		for _, result := range answer.Results {
-			offsets[result.Partition], err = result.Offset, cmp.Or(err, fromField(result.Error))
+			err = cmp.Or(err, fromField(result.Error))
+			offsets[result.Partition] = result.Offset
+			if acknowledged {
+				offsets[result.Partition] = max(result.Offset, result.GetAcknowledgedEndOffset())
+			}
 		}
 		if err == nil || !err.Retriable || r.client.clock.since(began) > r.client.timeout || !sleep(ctx, readRetryPause) {
 			return offsets, err
@@ -190,13 +198,18 @@ func (r *reader) poll(ctx context.Context) (records []Record, err *Error) {
 			r.add(int32(len(r.positions)), 0)
 		}
 	}
-	request := &pb.FetchRequest{Partitions: r.positions, MaxWaitMs: new(uint32(1000)), IsolationLevel: isolation(r.options.ReadUncommitted)}
+	request := &pb.FetchRequest{
+		Partitions: r.positions, MaxWaitMs: new(uint32(1000)), IsolationLevel: isolation(r.options.ReadUncommitted), Filter: r.options.Filter,
+	}
 	var answer pb.FetchResponse
 	if err = r.client.call(ctx, r.client.timeout, pb.ConsumerService_Fetch_FullMethodName, request, &answer); err != nil {
 		if len(r.positions) == 1 && !err.Retriable {
 			err = r.recover(ctx, r.positions[0], err)
 		}
 		return nil, err
+	}
+	if r.options.Filter != "" && !answer.IsFiltered {
+		return nil, &Error{Code: "UNSUPPORTED", Message: "the broker is too old to filter a read; upgrade it"}
 	}
 	answered := map[int32]*pb.PartitionData{}
 	for _, data := range answer.Partitions {
@@ -234,7 +247,7 @@ func (r *reader) poll(ctx context.Context) (records []Record, err *Error) {
 func (r *reader) recover(ctx context.Context, position *pb.FetchPartition, err *Error) *Error {
 	index := position.Partition
 	if err.is("OFFSET_OUT_OF_RANGE") {
-		firsts, lookupErr := r.offsets(ctx, Start{}, r.options.ReadUncommitted, index)
+		firsts, lookupErr := r.offsets(ctx, Start{}, false, index)
 		if lookupErr != nil {
 			return lookupErr
 		}

@@ -8,7 +8,6 @@ import (
 
 	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
 	"go.opentelemetry.io/otel/propagation"
-	"go.opentelemetry.io/otel/trace"
 )
 
 const messageIDHeader = "thalweg-message-id"
@@ -36,6 +35,8 @@ type Message struct {
 	DeliverAt time.Time
 	// DelayID is the id for [Client.CancelDelayed], of at most 249 bytes. Messages may share it. Default: a new id.
 	DelayID string
+	// Replace lets the delayed message replace the waiting records that have its Key and its id. Not in a transaction.
+	Replace bool
 	// ExpectedOffset is where the partition must end: the offset after its last record. Otherwise the message fails with
 	// OFFSET_CONFLICT and [Error.EndOffset]. It needs a key, a partition, or a topic with one partition.
 	ExpectedOffset *int64
@@ -84,12 +85,14 @@ func (r *Record) Header(key string) []byte {
 
 // TraceContext adds the OpenTelemetry context in which the record was sent to ctx. Handlers continue it, or link to it.
 func (r *Record) TraceContext(ctx context.Context) context.Context {
-	parent := r.Header("traceparent")
-	if parent == nil {
+	if len(r.Headers) == 0 {
 		return ctx
 	}
-	carrier := propagation.MapCarrier{"traceparent": string(parent), "tracestate": string(r.Header("tracestate"))}
-	return propagation.TraceContext{}.Extract(ctx, carrier)
+	carrier := propagation.MapCarrier{}
+	for _, header := range r.Headers {
+		carrier[header.Key] = string(header.Value)
+	}
+	return propagator().Extract(ctx, carrier)
 }
 
 // id returns the message id, which may also be given as a header. It is empty if there is none.
@@ -105,26 +108,27 @@ func (m *Message) needsCount() bool {
 	return m.Partition == nil && (m.Key != nil || m.ExpectedOffset != nil || m.id() != "")
 }
 
-// toProto converts the message, and adds the trace context of ctx unless the message has one.
+// toProto converts the message, and adds the headers of the OpenTelemetry context in ctx that it lacks.
 func (m *Message) toProto(ctx context.Context) *pb.Record {
 	record := &pb.Record{Key: m.Key, Value: m.Value}
 	if !m.Timestamp.IsZero() {
 		record.TimestampMs = new(m.Timestamp.UnixMilli())
 	}
-	needsTrace := trace.SpanContextFromContext(ctx).IsValid()
+	carrier := propagation.MapCarrier{}
+	propagator().Inject(ctx, carrier)
 	for _, header := range m.Headers {
 		record.Headers = append(record.Headers, &pb.Header{Key: header.Key, Value: header.Value})
-		needsTrace = needsTrace && header.Key != "traceparent"
+		delete(carrier, header.Key)
+		if header.Key == "traceparent" {
+			// It describes another span.
+			delete(carrier, "tracestate")
+		}
 	}
 	if m.MessageID != "" {
 		record.Headers = append(record.Headers, &pb.Header{Key: messageIDHeader, Value: []byte(m.MessageID)})
 	}
-	if needsTrace {
-		carrier := propagation.MapCarrier{}
-		propagation.TraceContext{}.Inject(ctx, carrier)
-		for key, value := range carrier {
-			record.Headers = append(record.Headers, &pb.Header{Key: key, Value: []byte(value)})
-		}
+	for key, value := range carrier {
+		record.Headers = append(record.Headers, &pb.Header{Key: key, Value: []byte(value)})
 	}
 	return record
 }

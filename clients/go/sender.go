@@ -283,7 +283,7 @@ func (s *sender) allGoTo(at place, messages []Message) bool {
 }
 
 func (s *sender) sendAll(ctx context.Context, topic string, expected int64, messages []Message) (Delivery, error) {
-	hasOptions := func(m Message) bool { return m.isDelayed() || m.DelayID != "" || m.ExpectedOffset != nil }
+	hasOptions := func(m Message) bool { return m.isDelayed() || m.DelayID != "" || m.Replace || m.ExpectedOffset != nil }
 	if len(messages) == 0 || slices.ContainsFunc(messages, hasOptions) {
 		return Delivery{}, invalid("SendAll needs at least one message, and none with a delay or an ExpectedOffset")
 	}
@@ -600,12 +600,12 @@ func (s *sender) writeOnce(q *batchQueue, b *batch, outcomes []outcome, from, to
 	if b.isDelayed {
 		request.Delay = &pb.Delay{}
 	}
-	sent := any(request)
 	if b.isDelayed || b.expected != nil || b.hasMessageIDs {
-		sent = checkedWrite{request, b.hasMessageIDs}
+		// A broker that would ignore these options refuses this routing.
+		request.Routing = pb.Routing_ROUTING_ANY_RECENT_BROKER
 	}
 	var answer pb.ProduceResponse
-	err := s.client.call(q.ctx, -s.client.clock.since(deadline), pb.ProducerService_Produce_FullMethodName, sent, &answer)
+	err := s.client.call(q.ctx, -s.client.clock.since(deadline), pb.ProducerService_Produce_FullMethodName, request, &answer)
 	if err != nil && !err.is("DUPLICATE_SEQUENCE") {
 		// With these codes, the broker has forgotten the sequence, for example after a quiet week.
 		isLost := err.is("UNKNOWN_PRODUCER_ID", "OUT_OF_ORDER_SEQUENCE", "INVALID_PRODUCER_EPOCH")

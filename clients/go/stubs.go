@@ -27,8 +27,8 @@ func (s stubConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method s
 	if err != nil {
 		return nil, err
 	}
-	at := s.client.current.Load()
-	stream, status := s.client.connections[at].NewStream(ctx, desc, method, options...)
+	at := s.client.link()
+	stream, status := at.NewStream(ctx, desc, method, options...)
 	if status != nil {
 		return nil, s.client.failed(at, status, nil)
 	}

@@ -313,8 +313,8 @@ func (s *subscription) readStream() *Error {
 	if err != nil {
 		return err
 	}
-	at := s.client.current.Load()
-	call, status := pb.NewGroupServiceClient(s.client.connections[at]).Subscribe(ctx)
+	at := s.client.link()
+	call, status := pb.NewGroupServiceClient(at).Subscribe(ctx)
 	if status != nil {
 		return s.client.failed(at, status, nil)
 	}

@@ -12,6 +12,7 @@ import (
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
 
 	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
@@ -30,6 +31,22 @@ var unsetProvider = func() trace.TracerProvider {
 	}
 	return nil
 }()
+
+// unsetPropagator is what OpenTelemetry returns until the application sets a propagator. It propagates nothing.
+var unsetPropagator = func() propagation.TextMapPropagator {
+	if current := otel.GetTextMapPropagator(); fmt.Sprintf("%T", current) == "*global.textMapPropagator" {
+		return current
+	}
+	return nil
+}()
+
+// propagator returns the application's propagator, or that for W3C Trace Context if it has set none.
+func propagator() propagation.TextMapPropagator {
+	if current := otel.GetTextMapPropagator(); current != unsetPropagator {
+		return current
+	}
+	return propagation.TraceContext{}
+}
 
 // tracer returns nil unless the application uses OpenTelemetry.
 func tracer() trace.Tracer {
@@ -125,13 +142,17 @@ func (call handlerCall) hasWaitedLong() bool {
 	return isOldJob || first.Header("thalweg-due-ms") != nil || first.Header("thalweg-redrive-group") != nil
 }
 
-// traced calls a handler. Its span links to the senders of the records. It also continues the trace of a single record,
-// unless that record has waited long.
+// traced calls a handler. Its span links to the senders of the records. It gets the context of a single record, such as
+// its baggage. It continues that record's trace too, unless the record has waited long.
 func (c *Client) traced(ctx context.Context, call handlerCall, handle func(context.Context) error) error {
 	t := tracer()
-	// Without a span there is no link, so only the context can pass the trace on.
-	if len(call.records) == 1 && (t == nil || !call.hasWaitedLong()) {
+	if len(call.records) == 1 {
+		own := trace.SpanFromContext(ctx)
 		ctx = call.records[0].TraceContext(ctx)
+		// Without a span there is no link, so only the context can pass the trace on.
+		if t != nil && call.hasWaitedLong() {
+			ctx = trace.ContextWithSpan(ctx, own)
+		}
 	}
 	if t == nil {
 		return handle(ctx)

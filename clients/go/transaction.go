@@ -92,6 +92,13 @@ func (t *Transaction) add(send func() (Delivery, error)) (Delivery, error) {
 	return delivery, err
 }
 
+// isTransient tells whether a new transaction may succeed after this failure. A missing topic would fail each further
+// one too.
+func isTransient(err error) bool {
+	failure, _ := errors.AsType[*Error](err)
+	return failure != nil && failure.Retriable && !failure.is("UNKNOWN_TOPIC")
+}
+
 // Transact calls fill in a new transaction. It commits if fill returns nil, and otherwise aborts and returns that error.
 // It also aborts if the context ends before the commit begins. It returns at once when the context ends.
 //
@@ -198,7 +205,8 @@ func (p *TransactionalProducer) commit(ctx context.Context, t *Transaction, offs
 	defer p.release(ctx, t)
 	t.awaitSends(ctx)
 	if cause := t.failure.Load(); cause != nil {
-		return &Error{Code: "TRANSACTION_ABORTED", Message: "a Send has failed: " + (*cause).Error(), cause: *cause}
+		text := "a Send has failed: " + (*cause).Error()
+		return &Error{Code: "TRANSACTION_ABORTED", Message: text, Retriable: isTransient(*cause), cause: *cause}
 	}
 	flushed := p.sender.flush(ctx)
 	if ctx.Err() != nil {

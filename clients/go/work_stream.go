@@ -118,8 +118,8 @@ func (s *workStream) readStream(ctx context.Context) *Error {
 	if err != nil {
 		return err
 	}
-	at := s.client.current.Load()
-	call, status := pb.NewQueueServiceClient(s.client.connections[at]).Work(authorized)
+	at := s.client.link()
+	call, status := pb.NewQueueServiceClient(at).Work(authorized)
 	if status != nil {
 		return s.client.failed(at, status, nil)
 	}

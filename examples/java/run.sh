@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Generates the stubs from proto/, compiles and runs an example: ./run.sh [HOST:PORT] [produce|consume] [ARGS]
-# ./run.sh --build generates and compiles only. Needs a JDK from 17 on and Maven.
+# ./run.sh --build generates and compiles only. Needs JDK 25 and Maven 3.10, or newer.
 set -euo pipefail
 folder=$(cd "$(dirname "$0")" && pwd)
 cd "$folder"
@@ -16,4 +16,6 @@ case ${1:-} in *:*) endpoint=$1 && shift ;; esac
 program=${1:-produce}
 shift || true
 cd "$OLDPWD" # relative paths, such as that of THALWEG_TOKEN_FILE, begin where the caller is
-exec java -cp "$folder/target/classes:$folder/target/lib/*" "dev.thalweg.examples.${program^}" --endpoint "$endpoint" "$@"
+# Netty loads a native library.
+exec java --enable-native-access=ALL-UNNAMED -cp "$folder/target/classes:$folder/target/lib/*" \
+    "dev.thalweg.examples.${program^}" --endpoint "$endpoint" "$@"

@@ -82,7 +82,11 @@ async def consume(client):
 
 async def transform(client):
     async def copy(record, transaction):
-        await transaction.send(job["to"], record.value, partition=record.partition)
+        try:
+            await transaction.send(job["to"], record.value, partition=record.partition)
+        except thalweg.Error:
+            if not job.get("ignores_send_errors"):
+                raise
         await handle(record)
 
     await join(client).transform(
@@ -195,7 +199,7 @@ async def limits(client):
     for name, wait in (waits | {"close": client.close}).items():
         try:
             await wait(2)
-        except (thalweg.Error, asyncio.TimeoutError) as error:
+        except (TimeoutError, thalweg.Error) as error:
             emit_error("ended", error, wait=name)
 
 

@@ -7,12 +7,12 @@ import sys
 import threading
 import time
 from contextlib import contextmanager
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 if "OTEL_SDK_FOLDER" in os.environ:
     sys.path.insert(0, os.environ["OTEL_SDK_FOLDER"])
 
-from opentelemetry import context, trace
+from opentelemetry import baggage, context, trace
 
 import thalweg
 import thalweg.testing
@@ -40,6 +40,7 @@ def emit_record(event, record):
         value=encode(record.value),
         headers=[[name, encode(value)] for name, value in record.headers],
         trace_id=f"{trace.get_current_span().get_span_context().trace_id:032x}",
+        tenant=baggage.get_baggage("tenant"),
         delivery_count=getattr(record, "delivery_count", None),
         is_last_delivery=getattr(record, "is_last_delivery", None),
     )
@@ -88,8 +89,17 @@ def convert_times(fields):
     if "delay_ms" in fields:
         fields["delay"] = duration(fields.pop("delay_ms"))
     if "deliver_at_ms" in fields:
-        fields["deliver_at"] = datetime.fromtimestamp(fields.pop("deliver_at_ms") / 1000, timezone.utc)
+        fields["deliver_at"] = datetime.fromtimestamp(fields.pop("deliver_at_ms") / 1000, UTC)
     return fields
+
+
+def describe_queue(queue):
+    tenants = [[one.name and one.name.decode(), one.waiting] for one in queue.tenants]
+    return vars(queue) | vars(queue.partitions[0]) | {"partitions": None, "tenants": tenants}
+
+
+def describe_starts(starts):
+    return {"offsets": [one.offset for one in starts]}
 
 
 def administer(client, command):
@@ -114,7 +124,13 @@ def administer(client, command):
         case "resume":
             return client.resume_queue(group), lambda _: {}
         case "describe":
-            return client.describe_queue(group), lambda queue: vars(queue) | vars(queue.partitions.pop())
+            return client.describe_queue(group), describe_queue
+        case "filter_queue":
+            return client.set_queue_filter(group, command["filter"]), describe_starts
+        case "filter_group":
+            return client.set_group_filter(group, command["filter"]), describe_starts
+        case "group_filter":
+            return client.group_filter(group), lambda found: {"filter": found or ""}
         case "dead":
             return client.list_dead_records(group), lambda found: {"offsets": [one.offset for one in found]}
         case "inspect":
@@ -271,17 +287,19 @@ def export_spans():
 
 
 def read_options():
-    start = datetime.fromtimestamp(job["time_ms"] / 1000, timezone.utc) if "time_ms" in job else job.get("offset")
-    return {"start": "earliest" if start is None else start, "until_end": True}
+    start = datetime.fromtimestamp(job["time_ms"] / 1000, UTC) if "time_ms" in job else job.get("offset")
+    return {"start": "earliest" if start is None else start, "until_end": True, "filter": job.get("filter", "")}
 
 
 QUEUE_SETTINGS = {"share.delivery.count.limit": "7", "share.retry.backoff.ms": None}
-RESETS = ["earliest", 3, "latest", datetime.fromtimestamp(10**9, timezone.utc)]
+RESETS = ["earliest", 3, "latest", datetime.fromtimestamp(10**9, UTC)]
 
 
 def run(main):
     if job.get("spans"):
         export_spans()
+    if "tenant" in job:
+        context.attach(baggage.set_baggage("tenant", job["tenant"]))
     if "trace_id" in job:
         span = trace.SpanContext(int(job["trace_id"], 16), 1, False, trace.TraceFlags(1))
         context.attach(trace.set_span_in_context(trace.NonRecordingSpan(span)))

@@ -85,7 +85,11 @@ def consume(client):
 
 def transform(client):
     def copy(record, transaction):
-        transaction.send(job["to"], record.value, partition=record.partition)
+        try:
+            transaction.send(job["to"], record.value, partition=record.partition)
+        except thalweg.Error:
+            if not job.get("ignores_send_errors"):
+                raise
         handle(record)
 
     join(client).transform(client.transactional_producer(job["transactional_id"], **options("delivery_timeout")), copy)

@@ -1,6 +1,7 @@
 """The library in forked processes, at the end of a program, and under gunicorn with gevent."""
 
 import itertools
+import json
 import os
 import socket
 import subprocess
@@ -38,9 +39,9 @@ class Environments(unittest.TestCase):
         self.client.create_topic(self.topic)
         self.variables = os.environ | {"TOPIC": self.topic}
 
-    def run_program(self, code, python=sys.executable):
+    def run_program(self, code):
         """Returns the stored values and the log."""
-        command = [python, "-c", PREAMBLE + code]
+        command = [sys.executable, "-c", PREAMBLE + code]
         ended = subprocess.run(command, env=self.variables, capture_output=True, text=True, timeout=120, check=False)
         self.assertEqual(ended.returncode, 0, ended.stderr)
         return [record.text() for record in self.client.read(self.topic, until_end=True)], ended.stderr
@@ -48,17 +49,18 @@ class Environments(unittest.TestCase):
     def test_children_use_an_inherited_producer_or_their_own_and_write_their_buffers(self):
         self.assertEqual(self.run_program(FORKS_IN_A_HANDLER)[0], ["parent", "inherited", "own", "parent again"])
 
-    def test_with_the_oldest_grpcio_children_say_why_they_cannot(self):
-        stored, log = self.run_program(FORKS_IN_A_HANDLER, os.environ["OLDEST_PYTHON"])
+    def test_without_the_fork_support_of_grpc_children_say_why_they_cannot(self):
+        self.variables["GRPC_ENABLE_FORK_SUPPORT"] = "0"
+        stored, log = self.run_program(FORKS_IN_A_HANDLER)
         self.assertEqual(stored, ["parent", "parent again"])
         self.assertIn("was forked while a client was connected", log)
 
-    def test_with_the_oldest_grpcio_a_fork_after_close_works(self):
+    def test_a_fork_after_close_works(self):
         code = """
 with thalweg.Client() as client:
     client.producer(TOPIC).send("parent")
 in_child(lambda: thalweg.Client().producer(TOPIC, linger=MINUTE).send("child"))"""
-        self.assertEqual(self.run_program(code, os.environ["OLDEST_PYTHON"])[0], ["parent", "child"])
+        self.assertEqual(self.run_program(code)[0], ["parent", "child"])
 
     def test_a_child_does_not_write_the_buffer_of_its_parent_and_logs_its_own_failures(self):
         code = """
@@ -67,6 +69,23 @@ producer.send("parent")
 in_child(lambda: producer.send("x" * 2_000_000))"""
         stored, log = self.run_program(code)
         self.assertEqual((stored, "MESSAGE_TOO_LARGE" in log), (["parent"], True))
+
+    def test_a_loss_fails_only_the_process_that_has_sent_the_record(self):
+        code = """
+import contextlib
+producer = thalweg.Client().producer(TOPIC)
+def status(value):
+    (child := fork.Process(target=producer.send, args=[value])).start()
+    child.join()
+    return child.exitcode
+lost = producer.send("x" * 2_000_000)
+while not lost.done():
+    threading.Event().wait(0.01)
+assert status("small") == 0
+with contextlib.suppress(thalweg.Error):
+    lost.result()
+assert status("x" * 2_000_000) == 120"""
+        self.assertEqual(self.run_program(code)[0], ["small"])
 
     def test_the_workers_of_a_pool_write_their_buffers_when_it_terminates_them(self):
         code = """
@@ -97,6 +116,49 @@ def later():
 threading.Thread(target=later).start()
 atexit.register(lambda: thalweg.Client().producer(TOPIC).send("atexit"))"""
         self.assertEqual(self.run_program(code)[0], ["task", "atexit"])
+
+    def test_a_loss_that_the_program_has_not_seen_fails_the_process_after_all_its_cleanup(self):
+        code = """
+import atexit, gc, os, sys
+class Finalized:
+    def __del__(self, write=os.write):
+        write(2, b"finalizer")
+kept = Finalized()
+@atexit.register
+def last():
+    sys.stderr.flush()
+    print("handler", file=sys.stderr, flush=True)
+import thalweg, time
+delivery = thalweg.Client().producer(os.environ["TOPIC"]).send("x" * 2_000_000)
+"""
+        dropped = "while not delivery.done(): time.sleep(0.01)\ndel delivery\ntime.sleep(1)\ngc.collect()"
+        for ending in ("", dropped):
+            command = [sys.executable, "-c", code + ending]
+            ended = subprocess.run(command, env=self.variables, capture_output=True, timeout=120, check=False)
+            self.assertEqual(ended.returncode, 120, ended.stderr)
+            self.assertRegex(ended.stderr, rb"(?s)MESSAGE_TOO_LARGE.*handler.*finalizer")
+
+    def test_a_child_fails_after_its_cleanup_if_it_has_not_seen_a_loss(self):
+        expected = {"loses": 120, "loses_in_a_late_thread": 120, "pool_worker": 120}
+        expected |= {"writes": 0, "sees_the_loss": 0, "exits_with_7": 7, "exits_immediately": 3}
+        for method in ("fork", "forkserver", "spawn"):
+            with self.subTest(method=method):
+                command = [sys.executable, "tests/children.py", method]
+                ended = subprocess.run(command, env=self.variables, capture_output=True, timeout=120, check=False)
+                self.assertEqual(ended.returncode, 0, ended.stderr)
+                self.assertEqual(json.loads(ended.stdout), expected, ended.stderr)
+
+    def test_a_loss_that_the_program_has_seen_leaves_the_exit_status_alone(self):
+        code = """
+import contextlib
+producer = thalweg.Client().producer(TOPIC)
+with contextlib.suppress(thalweg.Error):
+    producer.send("x" * 2_000_000).result()
+with contextlib.suppress(thalweg.Error):
+    producer.send("x" * 2_000_000)
+    producer.flush()
+producer.send("small")"""
+        self.assertEqual(self.run_program(code)[0], ["small"])
 
     def test_a_client_from_before_the_patch_of_gevent_refuses_and_a_later_one_works(self):
         code = """

@@ -1,4 +1,4 @@
-"""What only the Python library has. scripts/check-conformance runs these tests with a server."""
+"""What only the Python library has. tools/check-conformance runs these tests with a server."""
 
 import asyncio
 import gc
@@ -92,6 +92,18 @@ class Library(unittest.IsolatedAsyncioTestCase):
         await shared.send(LARGE)
         results = await asyncio.gather(shared.flush(), shared.flush(), return_exceptions=True)
         self.assertEqual([result.code for result in results], ["MESSAGE_TOO_LARGE"] * 2)
+
+    async def test_close_reports_the_failure_of_a_dropped_producer_after_many_others(self):
+        self.client.producer(self.topic).send(LARGE)
+        producer = self.client.producer(self.topic)
+        for _ in range(200):
+            delivery = producer.send("x", timestamp_ms=-5)
+            while not delivery.done():
+                await asyncio.sleep(0.001)
+            self.assertRaises(thalweg.Error, delivery.result)
+        await asyncio.sleep(1)
+        gc.collect()
+        self.assertRaisesRegex(thalweg.Error, "MESSAGE_TOO_LARGE", self.client.close)
 
     async def test_a_handler_that_returns_a_coroutine_commits_nothing(self):
         self.write()

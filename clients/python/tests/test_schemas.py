@@ -1,4 +1,4 @@
-"""Keys and values with schemas. scripts/check-conformance runs these tests with a server."""
+"""Keys and values with schemas. tools/check-conformance runs these tests with a server."""
 
 import asyncio
 import json

@@ -3,7 +3,7 @@
 import { existsSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout } from "node:timers/promises";
-import { context, SpanKind, trace } from "@opentelemetry/api";
+import { context, propagation, SpanKind, trace } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
 import { Client, PermanentError, Reject, Retry, Snooze } from "thalweg";
 import { makeRecord, startDev } from "thalweg/testing";
@@ -28,6 +28,7 @@ function emitRecord(event, { partition, offset, timestampMs, key, value, headers
     value: encode(value),
     headers: headers.map(([name, data]) => [name, encode(data)]),
     trace_id: trace.getSpanContext(context.active())?.traceId,
+    tenant: propagation.getActiveBaggage()?.getEntry("tenant")?.value,
     delivery_count: more.deliveryCount,
     is_last_delivery: more.isLastDelivery,
   });
@@ -83,8 +84,14 @@ function emitHealth() {
   emit("health", { problem, partitions: partitions.length });
 }
 
+async function propagateBaggage() {
+  const { CompositePropagator, W3CBaggagePropagator, W3CTraceContextPropagator } = await import("@opentelemetry/core");
+  const propagators = [new W3CTraceContextPropagator(), new W3CBaggagePropagator()];
+  propagation.setGlobalPropagator(new CompositePropagator({ propagators }));
+}
+
 async function exportSpans() {
-  const { BasicTracerProvider } = await import("@opentelemetry/sdk-trace-base");
+  const { TracerProvider } = await import("@opentelemetry/sdk-trace");
   const onEnd = (span) =>
     emit("span", {
       name: span.name,
@@ -94,7 +101,7 @@ async function exportSpans() {
       parent: span.parentSpanContext?.spanId,
       links: span.links.map((link) => link.context.spanId),
     });
-  trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [{ onStart() {}, onEnd }] }));
+  trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [{ onStart() {}, onEnd }] }));
 }
 
 function join() {
@@ -121,6 +128,7 @@ function writeAll(target, writes, ...topics) {
     delayMs: given.delay_ms,
     deliverAt: given.deliver_at_ms && new Date(given.deliver_at_ms),
     delayId: given.delay_id,
+    replace: given.replace,
     messageId: given.message_id,
     expectedOffset: given.expected_offset,
   });
@@ -134,6 +142,7 @@ function writeAll(target, writes, ...topics) {
 }
 
 const placeOf = ({ offset }) => ({ topic, partition: 0, offset });
+const describeStarts = (starts) => ({ offsets: starts.map((one) => one.offset) });
 
 const queueCommands = {
   configure({ settings, durations_ms }) {
@@ -143,13 +152,22 @@ const queueCommands = {
   pause: () => client.pauseQueue(group),
   resume: () => client.resumeQueue(group),
   async describe() {
-    const { settings, isPaused, backlog, partitions } = await client.describeQueue(group);
-    const totals = ["accepted", "retried", "dead", "expired"].map((one) => [
-      `${one}_total`,
-      partitions[0][`${one}Total`],
-    ]);
-    return { settings, is_paused: isPaused, backlog, ...Object.fromEntries(totals) };
+    const { settings, isPaused, backlog, partitions, tenants } = await client.describeQueue(group);
+    const [only] = partitions;
+    const names = ["accepted", "retried", "dead", "expired", "skipped"];
+    return {
+      settings,
+      is_paused: isPaused,
+      backlog,
+      priority: only.priority,
+      is_lookahead_full: only.isLookaheadFull,
+      tenants: tenants.map((one) => [one.name?.toString(), one.waiting]),
+      ...Object.fromEntries(names.map((name) => [`${name}_total`, only[`${name}Total`]])),
+    };
   },
+  filter_queue: ({ filter }) => client.setQueueFilter(group, filter).then(describeStarts),
+  filter_group: ({ filter }) => client.setGroupFilter(group, filter).then(describeStarts),
+  group_filter: async () => ({ filter: (await client.groupFilter(group)) ?? "" }),
   dead: async () => ({ offsets: (await client.listDeadRecords(group)).map((one) => one.offset) }),
   async inspect(command) {
     const { reason, record } = await client.getDeadRecord(group, placeOf(command));
@@ -253,7 +271,9 @@ const jobs = {
   transform() {
     const producer = client.transactionalProducer(job.transactional_id, { deliveryTimeoutMs: job.delivery_timeout_ms });
     return join().transform(producer, async (record, transaction) => {
-      await transaction.enqueue(job.to, { value: record.value, partition: record.partition });
+      await transaction.enqueue(job.to, { value: record.value, partition: record.partition }).catch((error) => {
+        if (!job.ignores_send_errors) throw error;
+      });
       await handle(record);
     });
   },
@@ -290,7 +310,8 @@ const jobs = {
 
   async read() {
     const start = job.time_ms ? new Date(job.time_ms) : job.offset;
-    for await (const record of client.read(topic, { start, untilEnd: true })) emitRecord("record", record);
+    const options = { start, untilEnd: true, filter: job.filter };
+    for await (const record of client.read(topic, options)) emitRecord("record", record);
   },
 
   async topics() {
@@ -383,9 +404,11 @@ const jobs = {
 // Tracing slows down all promises, so the benchmark runs without it.
 if (!job.records) context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
 if (job.spans) await exportSpans();
+if (job.baggage) await propagateBaggage();
 const span = { traceId: job.trace_id, spanId: "0000000000000001", traceFlags: 1 };
 try {
-  const traced = job.trace_id ? trace.setSpanContext(context.active(), span) : context.active();
+  let traced = job.trace_id ? trace.setSpanContext(context.active(), span) : context.active();
+  if (job.tenant) traced = propagation.setBaggage(traced, propagation.createBaggage({ tenant: { value: job.tenant } }));
   await context.with(traced, jobs[job.job]).finally(() => client.close());
   // The benchmark reads the memory of this process.
   if (job.records) process.stdin.resume();

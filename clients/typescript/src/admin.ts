@@ -6,7 +6,7 @@ import { asThalwegError, fromField, hasCode, ThalwegError } from "./error.js";
 import { AdminService, type DescribeTopicResult, type Topic as WireTopic } from "./gen/thalweg/v1/admin_pb.js";
 import { ClusterService, type MetadataResponse } from "./gen/thalweg/v1/cluster_pb.js";
 import { OffsetSpec } from "./gen/thalweg/v1/consumer_pb.js";
-import { GroupService } from "./gen/thalweg/v1/group_pb.js";
+import { type GroupDescription, GroupService } from "./gen/thalweg/v1/group_pb.js";
 import { parse, toNumber } from "./options.js";
 import { checkTime, type TopicPartition } from "./record.js";
 import { changes, type Setting } from "./settings.js";
@@ -182,11 +182,17 @@ export function known(value: bigint | undefined): number | null {
   return value === undefined ? null : Number(value);
 }
 
-/** Describes the partitions of a group. */
-export async function groupLag(connection: Connection, group: string): Promise<PartitionLag[]> {
+/** Describes a group. */
+export async function describeGroup(connection: Connection, group: string): Promise<GroupDescription | undefined> {
   const [result] = (await call(connection, GroupService.method.describeGroups, { groupIds: [group] })).groups;
   if (result?.error) throw fromField(result.error);
-  return (result?.group?.partitions ?? []).map(({ topic, partition, committedOffset, logEndOffset, lag }) => ({
+  return result?.group;
+}
+
+/** Describes the partitions of a group. */
+export async function groupLag(connection: Connection, group: string): Promise<PartitionLag[]> {
+  const described = await describeGroup(connection, group);
+  return (described?.partitions ?? []).map(({ topic, partition, committedOffset, logEndOffset, lag }) => ({
     topic,
     partition,
     committed: known(committedOffset),
@@ -251,7 +257,7 @@ export async function metadata(
  */
 async function bestMetadata(connection: Connection, name: string, first: MetadataResponse): Promise<MetadataResponse> {
   const deadline = now() + OTHER_BROKERS_MS;
-  const answers = await connection.askOthers(ClusterService.method.metadata, { topics: [name] }, deadline);
+  const answers = await connection.askOthers(name, deadline);
   let best = first;
   for (const [address, answer] of answers) {
     if (answer.maybeOutdated === best.maybeOutdated ? answer.version > best.version : best.maybeOutdated) {

@@ -4,6 +4,7 @@ import { type ClientOptions, Connection } from "./connection.js";
 import { Consumer } from "./consumer.js";
 import * as dead from "./dead-records.js";
 import * as delays from "./delays.js";
+import * as filters from "./filters.js";
 import { parse } from "./options.js";
 import { Producer } from "./producer.js";
 import * as queues from "./queues.js";
@@ -158,6 +159,27 @@ export class Client {
     return queues.configureQueue(this.#connection, group, settings);
   }
 
+  /**
+   * Lets a queue skip the records that fail a filter, and creates the queue if necessary. `null` removes the filter.
+   * Returns the offsets from which the filter applies. In other partitions, it applies to all records.
+   */
+  setQueueFilter(group: string, filter: string | null): Promise<filters.FilterStart[]> {
+    return filters.setQueueFilter(this.#connection, group, filter);
+  }
+
+  /**
+   * Lets a group without members skip the records that fail a filter, and creates the group if necessary. `null`
+   * removes the filter. Returns the committed offsets, from which the filter applies.
+   */
+  setGroupFilter(group: string, filter: string | null): Promise<filters.FilterStart[]> {
+    return filters.setGroupFilter(this.#connection, group, filter);
+  }
+
+  /** Returns the filter of a group, or `null`. */
+  groupFilter(group: string): Promise<string | null> {
+    return filters.groupFilter(this.#connection, group);
+  }
+
   /** Returns the settings of a queue, and counts its workers and records. */
   describeQueue(group: string): Promise<queues.Queue> {
     return queues.describeQueue(this.#connection, group);
@@ -194,8 +216,8 @@ export class Client {
   }
 
   /**
-   * Writes the letters of jobs that are still dead to their topics again, where all groups read them.
-   * Other queues skip the copies, except in compacted topics.
+   * Writes the letters of jobs that are still dead to their topics again.
+   * Only this queue gets the copies. All other readers skip them.
    */
   redriveDeadLetters(group: string, options: dead.RedriveOptions = {}): Promise<dead.Redrive> {
     return dead.redrive(this.#connection, group, options);
@@ -206,12 +228,19 @@ export class Client {
     return dead.retry(this.#connection, { groupId: group, topic });
   }
 
-  /** Cancels the delayed records that have this id, or one of these ids, after this client's earlier sends. */
+  /**
+   * Cancels the delayed records that have this id, or one of these ids, after this client's earlier sends. Throws
+   * RECORD_NOT_PENDING if an id has no waiting record, or the delivery of one has begun. The other records are then
+   * cancelled.
+   */
   async cancelDelayed(topic: string, ids: string | Iterable<string>): Promise<delays.Cancellation> {
     return delays.cancel(this.#connection, topic, typeof ids === "string" ? [ids] : [...ids]);
   }
 
-  /** Atomically moves the delayed records with this id to a new time, after this client's earlier sends. */
+  /**
+   * Atomically moves the delayed records with this id to a new time, after this client's earlier sends. Throws
+   * RECORD_NOT_PENDING if no such record waits, or the delivery of one has begun.
+   */
   rescheduleDelayed(topic: string, id: string, to: delays.Due): Promise<delays.Rescheduling> {
     return delays.reschedule(this.#connection, topic, id, to);
   }

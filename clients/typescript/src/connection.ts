@@ -1,6 +1,7 @@
 import { setMaxListeners } from "node:events";
 import { readFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
+import { clearTimeout, setTimeout } from "node:timers";
 import {
   create,
   type DescMessage,
@@ -15,17 +16,10 @@ import * as grpc from "@grpc/grpc-js";
 import type { Attributes } from "@opentelemetry/api";
 import { isLoopback, type Link, openLink, type Pems } from "./channel.js";
 import type { Duration } from "./duration.js";
-import { asThalwegError, copyOf, fromAck, fromStatus, hasCode, ThalwegError } from "./error.js";
+import { asThalwegError, copyOf, fromStatus, hasCode, ThalwegError } from "./error.js";
 import { FailureLog } from "./failure-log.js";
-import { Routing } from "./gen/thalweg/v1/common_pb.js";
+import { ClusterService, type MetadataResponse } from "./gen/thalweg/v1/cluster_pb.js";
 import type { SubscribeRequestSchema } from "./gen/thalweg/v1/group_pb.js";
-import {
-  type ProduceRequestSchema,
-  type ProduceResponse,
-  ProducerService,
-  type ProduceStreamAck,
-  type ProduceStreamResponse,
-} from "./gen/thalweg/v1/producer_pb.js";
 import { parse } from "./options.js";
 import { serverAttributes } from "./tracing.js";
 import { after, backoff, now, sleep, useClock, type WaitOptions, within } from "./waiting.js";
@@ -33,8 +27,19 @@ import { after, backoff, now, sleep, useClock, type WaitOptions, within } from "
 const ATTEMPT_TIMEOUT_MS = 20_000;
 /** A call that has failed for this long logs a warning. */
 const WARN_AFTER_MS = 3_000;
-/** A part of the message with which a broker below version 0.11 refuses ROUTING_ANY_RECENT_BROKER. */
-const UNKNOWN_ROUTING = "is not a valid routing";
+/** The time between two lookups of the brokers, the time after a failure, and the time limit of a lookup. */
+const LOOKUP_INTERVAL_MS = 5_000;
+const LOOKUP_AFTER_FAILURE_MS = 100;
+const LOOKUP_TIMEOUT_MS = 2_000;
+/** The most brokers that one lookup asks. */
+const LOOKUP_BROKERS = 8;
+/** No topic can have this name, so the answer has only the brokers. */
+const NO_TOPIC = "(none)";
+/** With this header, a broker of another cluster refuses the call. */
+const CLUSTER_ID = "thalweg-cluster-id";
+const ADDRESS = /^[^/\s]+:\d+$/;
+/** The codes of failures after which another address may serve the call. */
+const ADDRESS_FAULTS = ["CONNECTION_FAILED", "SHUTTING_DOWN"];
 
 /** Gets warnings, and the changes of a consumer's partitions. `console` and most logging libraries fit. */
 export interface Logger {
@@ -84,7 +89,10 @@ export interface Control {
   onRetry?: (cause: ThalwegError) => void;
 }
 
-/** Sends all calls to one address, and moves to the next address when that one fails. */
+/**
+ * Sends all calls to one address, and moves to the next address when that one fails. It also looks up the cluster's
+ * brokers. If no configured address answers, it moves to a broker that does.
+ */
 export class Connection {
   readonly timeoutMs: number;
   readonly log: Logger;
@@ -99,9 +107,18 @@ export class Connection {
   readonly #pems: Pems | undefined;
   readonly #token: (() => string | Promise<string>) | undefined;
   readonly #closed = new AbortController();
+  /** Whether the token may only go to loopback addresses. */
+  readonly #needsLoopback: boolean;
+  #address: string;
   #current: Link | undefined;
-  /** Whether a broker below version 0.11 has refused a write of `checkedProduce`. */
-  #hasOlderBroker = false;
+  /** Empty until a broker has answered. */
+  #clusterId = "";
+  /** The address at which the cluster has last answered a lookup. */
+  #lastAnswered: string;
+  /** The advertised addresses that the client may use. */
+  #brokers: string[] = [];
+  /** The next lookup. Undefined before the first call. */
+  #lookup: { at: number; timer: NodeJS.Timeout } | "running" | undefined;
   #stopClock: (() => void) | undefined;
 
   constructor(addresses: string | readonly string[], given: ClientOptions) {
@@ -117,17 +134,22 @@ export class Connection {
       timeoutMs: "duration",
       logger: "any",
     });
-    this.#addresses = (typeof addresses === "string" ? addresses.split(",") : addresses).map((one) => one.trim());
-    if (this.#addresses.length === 0 || !this.#addresses.every((one) => /^[^/\s]+:\d+$/.test(one))) {
+    const list: readonly string[] = typeof addresses === "string" ? addresses.split(",") : addresses;
+    this.#addresses = [...new Set(list.map((one) => one.trim()))];
+    if (this.#addresses.length === 0 || !this.#addresses.every((one) => ADDRESS.test(one))) {
       throw new TypeError(`each address must be HOST:PORT: "${addresses}"`);
     }
-    this.server = serverAttributes(this.#addresses[0] as string);
+    this.#address = this.#addresses[0] as string;
+    this.#lastAnswered = this.#address;
+    this.server = serverAttributes(this.#address);
     this.timeoutMs = options.timeoutMs ?? 30_000;
     this.log = options.logger ?? { warn: (text) => console.warn(`thalweg: ${text}`) };
     this.failures = new FailureLog(this.log);
     this.#pems = readPems(options);
     this.#token = tokenSource(options);
-    if (this.#token && !this.#pems) checkPlaintext(this.#addresses, options);
+    const byVariable = process.env.THALWEG_ALLOW_PLAINTEXT_CREDENTIALS === "true";
+    this.#needsLoopback = Boolean(this.#token) && !this.#pems && !(options.allowPlaintextCredentials ?? byVariable);
+    if (this.#needsLoopback) checkLoopback(this.#addresses);
     setMaxListeners(0, this.#closed.signal);
   }
 
@@ -137,7 +159,8 @@ export class Connection {
   #link(): Link {
     if (this.#closed.signal.aborted) throw new ThalwegError("CLOSED", "the client is closed");
     this.#stopClock ??= useClock();
-    this.#current ??= openLink(this.#addresses[0] as string, this.#pems);
+    this.#current ??= openLink(this.#address, this.#pems);
+    if (!this.#lookup) this.#lookUpIn(0);
     return this.#current;
   }
 
@@ -146,6 +169,7 @@ export class Connection {
     const metadata = new grpc.Metadata();
     // With this header, a call in which some items fail has a response. So the library must check the error of each item.
     if (!isStub) metadata.set("thalweg-item-errors", "in-response");
+    if (this.#clusterId) metadata.set(CLUSTER_ID, this.#clusterId);
     if (!this.#token) return metadata;
     try {
       const token = (await this.#token()).trim();
@@ -162,42 +186,122 @@ export class Connection {
   failed(link: Link, status: grpc.ServiceError): ThalwegError {
     const error = fromStatus(status, link.name);
     this.lastFailure = copyOf(error);
-    if (["CONNECTION_FAILED", "SHUTTING_DOWN"].includes(error.code) && this.#current === link) {
-      // A new channel looks the name up again. The running calls of the old one go on.
-      link.channel.close();
-      this.#current = undefined;
-      this.#addresses.push(this.#addresses.shift() as string);
+    if (ADDRESS_FAULTS.includes(error.code) && this.#current === link) {
+      this.#dropLink();
+      const at = this.#addresses.indexOf(this.#address);
+      if (at >= 0) this.#address = this.#addresses[(at + 1) % this.#addresses.length] as string;
+      this.#lookUpIn(LOOKUP_AFTER_FAILURE_MS);
     }
     return error;
   }
 
   /** Sends further calls to this address. The running calls of the old channel go on. */
   moveTo(address: string): void {
-    if (address === this.#addresses[0]) return;
-    this.#current?.channel.close();
-    this.#current = undefined;
-    this.#addresses.push(...this.#addresses.splice(0, this.#addresses.indexOf(address)));
+    if (address === this.#address) return;
+    this.#dropLink();
+    this.#address = address;
   }
 
-  /** Makes a unary call at all addresses but the current one. Returns the answers until the deadline, by address. */
-  async askOthers<Input extends DescMessage, Output extends DescMessage>(
-    method: DescMethodUnary<Input, Output>,
-    request: MessageInitShape<Input>,
+  /** The next call makes a new channel, which looks the name up again. The running calls of the old one go on. */
+  #dropLink(): void {
+    this.#current?.channel.close();
+    this.#current = undefined;
+  }
+
+  /** Asks the other addresses for the metadata of a topic. Returns the answers until the deadline, by address. */
+  async askOthers(topic: string, deadline: number): Promise<Map<string, MetadataResponse>> {
+    // Behind a load balancer, the brokers' own addresses may be closed.
+    const addresses = this.#addresses.includes(this.#address) ? this.#addresses : this.#candidates();
+    const others = addresses.filter((one) => one !== this.#address);
+    const metadata = await this.#metadataUntil(deadline).catch(() => undefined);
+    return metadata ? this.#askAll(others, topic, metadata, deadline) : new Map();
+  }
+
+  /** Returns the answers in the order of the addresses. */
+  async #askAll(
+    addresses: string[],
+    topic: string,
+    metadata: grpc.Metadata,
     deadline: number,
-  ): Promise<Map<string, MessageShape<Output>>> {
-    const payload = serialize(method.input, request);
-    const answers = new Map<string, MessageShape<Output>>();
-    const ask = async (address: string): Promise<void> => {
+  ): Promise<Map<string, MetadataResponse>> {
+    const ask = async (address: string): Promise<[string, MetadataResponse]> => {
       const link = openLink(address, this.#pems);
       try {
-        const answer = await this.#attempt(method, payload, deadline, undefined, false, link);
-        answers.set(address, fromBinary(method.output, answer));
+        return [address, await this.#ask(link, topic, metadata, deadline)];
       } finally {
         link.channel.close();
       }
     };
-    await Promise.allSettled(this.#addresses.slice(1).map(ask));
-    return answers;
+    const results = await Promise.allSettled(addresses.map(ask));
+    return new Map(results.flatMap((result) => (result.status === "fulfilled" ? [result.value] : [])));
+  }
+
+  /** Makes one attempt, whose failure does not count as one of the client. */
+  async #ask(link: Link, topic: string, metadata: grpc.Metadata, deadline: number): Promise<MetadataResponse> {
+    const method = ClusterService.method.metadata;
+    const payload = serialize(method.input, { topics: [topic] });
+    const convert = (status: grpc.ServiceError) => fromStatus(status, link.name);
+    return fromBinary(method.output, await this.#send(link, method, payload, metadata, deadline, convert));
+  }
+
+  /** Returns the current address, the configured ones, and those of some brokers. */
+  #candidates(): string[] {
+    const first = Math.floor(Math.random() * this.#brokers.length);
+    const some = [...this.#brokers.slice(first), ...this.#brokers.slice(0, first)].slice(0, LOOKUP_BROKERS);
+    return [...new Set([this.#address, ...this.#addresses, this.#lastAnswered, ...some])];
+  }
+
+  /** Plans a lookup, unless one runs or is due earlier. The timer keeps neither the process nor the client alive. */
+  #lookUpIn(ms: number): void {
+    const at = now() + ms;
+    if (this.#closed.signal.aborted || this.#lookup === "running" || (this.#lookup && this.#lookup.at <= at)) return;
+    clearTimeout(this.#lookup?.timer);
+    this.#lookup = { at, timer: setTimeout(Connection.#runLookup, ms, new WeakRef(this)).unref() };
+  }
+
+  static async #runLookup(reference: WeakRef<Connection>): Promise<void> {
+    const connection = reference.deref();
+    if (!connection) return;
+    connection.#lookup = "running";
+    // The application's calls report what is wrong.
+    await connection.#lookUpBrokers().catch(() => {});
+    connection.#lookup = undefined;
+    connection.#lookUpIn(LOOKUP_INTERVAL_MS);
+  }
+
+  /** Renews the list of brokers. Moves to another address if the current one does not lead to the cluster. */
+  async #lookUpBrokers(): Promise<void> {
+    const metadata = await this.#metadataUntil(now() + LOOKUP_TIMEOUT_MS);
+    metadata.remove(CLUSTER_ID);
+    const link = this.#link();
+    const asked = this.#address;
+    try {
+      const answer = await this.#ask(link, NO_TOPIC, metadata, now() + LOOKUP_TIMEOUT_MS);
+      if (["", answer.clusterId].includes(this.#clusterId)) return this.#learn(asked, answer);
+    } catch (error) {
+      if (!hasCode(error, ...ADDRESS_FAULTS)) return;
+      // In its backoff, the channel would fail the application's next call even if the broker is back.
+      if (this.#current === link) this.#dropLink();
+    }
+    if (!this.#clusterId) return;
+    const answers = [...(await this.#askAll(this.#candidates(), NO_TOPIC, metadata, now() + LOOKUP_TIMEOUT_MS))];
+    const own = answers.find(([, answer]) => answer.clusterId === this.#clusterId);
+    // The cluster was replaced if its last address and a configured one lead to the same new cluster.
+    const newId = answers.find(([address]) => address === this.#lastAnswered)?.[1].clusterId;
+    const usable = own ?? answers.find(([at, answer]) => this.#addresses.includes(at) && answer.clusterId === newId);
+    if (!usable) return;
+    const [address, answer] = usable;
+    if (!own) this.log.warn(`${address} now belongs to the new cluster ${newId}; continuing there`);
+    this.#learn(address, answer);
+    this.moveTo(address);
+  }
+
+  #learn(address: string, { clusterId, brokers, maybeOutdated }: MetadataResponse): void {
+    this.#lastAnswered = address;
+    if (clusterId === this.#clusterId && (maybeOutdated || brokers.length === 0)) return;
+    const addresses = brokers.map((broker) => broker.endpoint).filter((one) => ADDRESS.test(one));
+    this.#brokers = this.#needsLoopback ? addresses.filter(isLoopback) : addresses;
+    this.#clusterId = clusterId;
   }
 
   /** Makes a unary call, and retries it until the deadline. The request must be safe to repeat. */
@@ -205,56 +309,15 @@ export class Connection {
     method: DescMethodUnary<Input, Output>,
     request: MessageInitShape<Input>,
     deadline: number = now() + this.timeoutMs,
-    control: Control = {},
+    { signal, onRetry }: Control = {},
   ): Promise<MessageShape<Output>> {
     const payload = serialize(method.input, request);
-    const attempt = async (limit: number) =>
-      fromBinary(method.output, await this.#attempt(method, payload, limit, control.signal));
-    return this.#retry(method, attempt, deadline, control);
-  }
-
-  /**
-   * Writes with a delay, a condition or message ids, and retries like `call`. A broker below version 0.11 may not know
-   * these options, so the request is one that it refuses. From then on, each attempt opens a stream and asks its broker.
-   * An earlier call cannot do that, because a proxy may send each call to another broker.
-   */
-  async checkedProduce(
-    produce: MessageInitShape<typeof ProduceRequestSchema>,
-    hasIds: boolean,
-    deadline: number,
-    control: Control,
-  ): Promise<ProduceResponse> {
-    const method = ProducerService.method.produce;
-    const attempt = async (limit: number) => {
-      if (!this.#hasOlderBroker) {
-        const payload = serialize(method.input, {
-          ...create(method.input, produce),
-          routing: Routing.ANY_RECENT_BROKER,
-        });
-        try {
-          return fromBinary(method.output, await this.#attempt(method, payload, limit, control.signal));
-        } catch (error) {
-          if (!hasCode(error, "INVALID_REQUEST") || !String(error).includes(UNKNOWN_ROUTING)) throw error;
-          this.#hasOlderBroker = true;
-        }
-      }
-      const payload = serialize(ProducerService.method.produceStream.input, { produce });
-      return this.#attemptOnStream(payload, hasIds, limit, control.signal);
-    };
-    return this.#retry(method, attempt, deadline, control);
-  }
-
-  async #retry<T>(
-    method: Named,
-    attempt: (deadline: number) => Promise<T>,
-    deadline: number,
-    { signal, onRetry }: Control,
-  ): Promise<T> {
     let warnAt = now() + WARN_AFTER_MS;
     let cause: ThalwegError | undefined;
     for (let failures = 1; ; failures++) {
       try {
-        return await attempt(Math.min(deadline, now() + ATTEMPT_TIMEOUT_MS));
+        const limit = Math.min(deadline, now() + ATTEMPT_TIMEOUT_MS);
+        return fromBinary(method.output, await this.#attempt(method, payload, limit, signal));
       } catch (thrown) {
         const error = asThalwegError(thrown);
         const maybeWritten = error.maybeWritten || (cause?.maybeWritten ?? false);
@@ -288,63 +351,30 @@ export class Connection {
     return this.#token ? within(metadata, { timeoutMs: deadline - now() }, slow) : metadata;
   }
 
-  async #attemptOnStream(
-    payload: Buffer,
-    hasIds: boolean,
-    deadline: number,
-    signal?: AbortSignal,
-  ): Promise<ProduceResponse> {
-    const metadata = await this.#metadataUntil(deadline);
-    if (signal?.aborted) throw new ThalwegError("CLOSED", "the call was cancelled");
-    const [link, method] = [this.#link(), ProducerService.method.produceStream];
-    const stream = link.channel.makeBidiStreamRequest(
-      path(method),
-      (bytes: Buffer) => bytes,
-      (bytes) => fromBinary(method.output, bytes),
-      metadata,
-      { deadline: Date.now() + deadline - now() },
-    );
-    let failure: ThalwegError | undefined;
-    let outcome: ProduceStreamAck["outcome"] | undefined;
-    let isSent = false;
-    const forget = after(Number.POSITIVE_INFINITY, [signal, this.#closed.signal], () => {
-      failure ??= new ThalwegError("CLOSED", "the call was cancelled");
-      stream.cancel();
-    });
-    stream.on("data", ({ event }: ProduceStreamResponse) => {
-      if (event.case === "ack") outcome = event.value.outcome;
-      if (event.case !== "opened") return;
-      isSent = hasIds ? event.value.acceptsMessageIds : event.value.acceptsDelaysAndConditions;
-      if (isSent) stream.write(payload);
-      else if (hasIds) failure = new ThalwegError("UNSUPPORTED", "message ids need a broker of version 0.11");
-      else failure = new ThalwegError("UNSUPPORTED", "delays and expected offsets need a broker of version 0.10");
-      stream.end();
-    });
-    // A stream that is not read to its end is reset, and servers limit the rate of resets.
-    await new Promise<void>((resolve) => {
-      stream.on("end", resolve).on("error", (status: grpc.ServiceError) => {
-        failure ??= this.failed(link, status);
-        resolve();
-      });
-    });
-    forget();
-    if (outcome?.case === "response") return outcome.value;
-    if (outcome?.case === "error") throw fromAck(outcome.value);
-    failure ??= new ThalwegError("CONNECTION_FAILED", `${link.name}: the stream has ended`, { retriable: true });
-    throw Object.assign(failure, { maybeWritten: isSent });
-  }
-
   async #attempt(
     method: Named,
     payload: Buffer,
     deadline: number,
     signal?: AbortSignal,
     isStub = false,
-    otherLink?: Link,
   ): Promise<Buffer> {
     const metadata = await this.#metadataUntil(deadline, isStub);
     if (signal?.aborted) throw new ThalwegError("CLOSED", "the call was cancelled");
-    const link = otherLink ?? this.#link();
+    const link = this.#link();
+    const convert = (status: grpc.ServiceError) =>
+      Object.assign(this.failed(link, status), isStub && { cause: status });
+    return this.#send(link, method, payload, metadata, deadline, convert, signal);
+  }
+
+  #send(
+    link: Link,
+    method: Named,
+    payload: Buffer,
+    metadata: grpc.Metadata,
+    deadline: number,
+    convert: (status: grpc.ServiceError) => ThalwegError,
+    signal?: AbortSignal,
+  ): Promise<Buffer> {
     const options = { deadline: Date.now() + deadline - now() };
     const unchanged = (bytes: Buffer): Buffer => bytes;
     return new Promise((resolve, reject) => {
@@ -360,7 +390,7 @@ export class Connection {
           forget();
           if (!status) resolve(answer as Buffer);
           else if (isCancelled) reject(new ThalwegError("CLOSED", "the call was cancelled", { maybeWritten: true }));
-          else reject(Object.assign(this.failed(link, status), isStub && { cause: status }));
+          else reject(convert(status));
         },
       );
       const forget = after(Number.POSITIVE_INFINITY, [signal, this.#closed.signal], () => {
@@ -441,10 +471,10 @@ function readPems(options: ClientOptions): Pems | undefined {
   return pems;
 }
 
-/** Refuses to send a token over a network without TLS, unless the application allows that. */
-function checkPlaintext(addresses: string[], { allowPlaintextCredentials }: ClientOptions): void {
+/** Refuses to send a token over a network without TLS. */
+function checkLoopback(addresses: string[]): void {
   const remote = addresses.find((one) => !isLoopback(one));
-  if (remote && !(allowPlaintextCredentials ?? process.env.THALWEG_ALLOW_PLAINTEXT_CREDENTIALS === "true")) {
+  if (remote) {
     throw new TypeError(
       `without TLS, everyone on the network to ${remote} could read the token; set tls or tlsCaFile, ` +
         "or accept that with allowPlaintextCredentials or THALWEG_ALLOW_PLAINTEXT_CREDENTIALS=true",

@@ -6,7 +6,7 @@ import type { ConsumerRecord } from "./record.js";
 import { type BatchOptions, handlerFailed, Run, type RunOptions } from "./run.js";
 import type { Health, Subscription } from "./subscription.js";
 import { traced } from "./tracing.js";
-import { type Transaction, TransactionalProducer } from "./transaction.js";
+import { isTransient, type Transaction, TransactionalProducer } from "./transaction.js";
 import { now, type WaitOptions, within } from "./waiting.js";
 
 /** The most records of one transaction. */
@@ -109,6 +109,7 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
    *
    * Each transaction commits the sent messages together with the offsets of their input. After an aborted transaction,
    * the handler gets that input again. If it throws, the transaction is aborted, and this fails with HANDLER_FAILED.
+   * After a retriable `ThalwegError` other than UNKNOWN_TOPIC, it goes on.
    *
    * Of two processes with the same ids, one goes on. With an `instanceId`, the later one fails with FENCED_INSTANCE.
    * Otherwise the earlier one fails with PRODUCER_FENCED.
@@ -134,9 +135,8 @@ export class Consumer implements AsyncIterable<ConsumerRecord> {
           const handling = traced([record], subscription.group, this.#connection.server, () =>
             handler(record, transaction),
           );
-          // An outage during a send is retried.
-          const failure = (cause: unknown) =>
-            hasCode(cause, "CONNECTION_FAILED") ? cause : handlerFailed([record], cause);
+          // A transient error, as of a send, is retried.
+          const failure = (cause: unknown) => (isTransient(cause) ? cause : handlerFailed([record], cause));
           checkFinished(await handling.catch((cause) => Promise.reject(failure(cause))));
           handled++;
           if (now() > until) return;

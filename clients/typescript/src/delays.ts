@@ -5,7 +5,7 @@ import { create } from "@bufbuild/protobuf";
 import { call } from "./admin.js";
 import type { Connection } from "./connection.js";
 import type { Duration } from "./duration.js";
-import { invalid, ThalwegError } from "./error.js";
+import { fromField, invalid, ThalwegError } from "./error.js";
 import { RecordSchema } from "./gen/thalweg/v1/common_pb.js";
 import { DelayService, type DelayedRecord as WireDelayedRecord } from "./gen/thalweg/v1/delay_pb.js";
 import { parse, toMilliseconds, toNumber } from "./options.js";
@@ -21,7 +21,7 @@ const PAGE = 1_000;
 export interface Cancellation {
   /** The number of records that never appear in the topic. */
   cancelled: number;
-  /** The number of records whose delivery has begun. Records that are already delivered do not count. */
+  /** The number of records whose delivery has begun. From version 0.12 on, a broker fails the call instead. */
   tooLate: number;
 }
 
@@ -33,11 +33,11 @@ export interface Due {
   deliverAt?: Date | number;
 }
 
-/** The result of `rescheduleDelayed`. Both numbers are 0 if no record with the id waits. */
+/** The result of `rescheduleDelayed`. */
 export interface Rescheduling {
   /** The number of records that have the new time. */
   rescheduled: number;
-  /** The number of records whose delivery has begun. */
+  /** The number of records whose delivery has begun. From version 0.12 on, a broker fails the call instead. */
   tooLate: number;
 }
 
@@ -67,17 +67,25 @@ export class DelayedRecord extends ConsumerRecord {
 }
 
 /** Checks the delay of a message, and returns it as headers. */
-export function delayHeaders({ delayMs, deliverAt, delayId, expectedOffset }: Message): Header<string>[] | undefined {
+export function delayHeaders(message: Message): Header<string>[] | undefined {
+  const { delayMs, deliverAt, delayId, replace, expectedOffset } = message;
   if (delayMs == null && deliverAt == null) {
-    if (delayId) throw invalid("delayId needs delayMs or deliverAt");
+    if (delayId || replace) throw invalid(`${delayId ? "delayId" : "replace"} needs delayMs or deliverAt`);
     return undefined;
   }
   if ([delayMs, deliverAt, expectedOffset].filter((one) => one != null).length > 1) {
     throw invalid("give only one of delayMs, deliverAt and expectedOffset");
   }
   const name = deliverAt == null ? "thalweg-delay" : "thalweg-deliver-at";
-  const due: Header<string> = [name, String(dueMs({ delayMs, deliverAt }))];
-  return delayId ? [due, ["thalweg-delay-id", checkId("delayId", delayId)]] : [due];
+  const headers: Header<string>[] = [[name, String(dueMs({ delayMs, deliverAt }))]];
+  if (delayId) headers.push(["thalweg-delay-id", checkId("delayId", delayId)]);
+  if (replace) {
+    if (message.key == null || !(delayId || message.messageId)) {
+      throw invalid("replace needs a key, and delayId or messageId");
+    }
+    headers.push(["thalweg-delay-replace", "true"]);
+  }
+  return headers;
 }
 
 /** Checks the delay, or else the time, and returns it in milliseconds. It rounds up, so that no record is early. */
@@ -111,6 +119,7 @@ export async function reschedule(connection: Connection, topic: string, id: stri
   const ids = [checkId("the id", id)];
   await waitForSends(connection, topic);
   const answer = await call(connection, DelayService.method.rescheduleDelayedRecords, { topic, ids, due });
+  if (answer.error) throw fromField(answer.error);
   return { rescheduled: Number(answer.rescheduled), tooLate: Number(answer.tooLate) };
 }
 
@@ -118,12 +127,15 @@ export async function reschedule(connection: Connection, topic: string, id: stri
 export async function cancel(connection: Connection, topic: string, all: readonly string[]): Promise<Cancellation> {
   await waitForSends(connection, topic);
   const result = { cancelled: 0, tooLate: 0 };
+  let failure: ThalwegError | undefined;
   for (let start = 0; start < all.length; start += PAGE) {
     const ids = all.slice(start, start + PAGE);
     const answer = await call(connection, DelayService.method.cancelDelayedRecords, { topic, ids });
     result.cancelled += Number(answer.cancelled);
     result.tooLate += Number(answer.tooLate);
+    if (answer.error) failure ??= fromField(answer.error);
   }
+  if (failure) throw failure;
   return result;
 }
 
@@ -131,7 +143,7 @@ export async function cancel(connection: Connection, topic: string, all: readonl
 export async function list(connection: Connection, topic: string, given: ListDelayedOptions): Promise<DelayedRecord[]> {
   const { delayId: id, limit = 100 } = parse(given, { delayId: "string", limit: "number" });
   const records: DelayedRecord[] = [];
-  for (let pageToken = ""; records.length < limit; ) {
+  for (let pageToken = ""; records.length < limit;) {
     const request = { topic, id, pageToken, limit: Math.min(limit - records.length, PAGE) };
     const page = await call(connection, DelayService.method.listDelayedRecords, request);
     records.push(...page.records.map((one) => new DelayedRecord(topic, one)));

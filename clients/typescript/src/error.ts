@@ -121,6 +121,10 @@ export function asThalwegError(error: unknown): ThalwegError {
 export function fromStatus(failure: ServiceError, address: string): ThalwegError {
   const trailer = (name: string): string => failure.metadata?.get(`thalweg-${name}`).join("") ?? "";
   const code = trailer("error-code");
+  if (trailer("other-cluster")) {
+    const text = `${address} belongs to another cluster; if yours was replaced, restart the client`;
+    return new ThalwegError("CONNECTION_FAILED", text, { retriable: true });
+  }
   if (trailer("end-offset")) {
     return new OffsetConflict(failure.details, Number(trailer("end-offset")), trailer("may-fit-later") === "true");
   }
@@ -138,16 +142,6 @@ export function fromField(error: ErrorField): ThalwegError {
     return new OffsetConflict(error.message, Number(error.endOffset), error.mayFitLater);
   }
   return new ThalwegError(ErrorCode[error.code] ?? String(error.code), error.message, { retriable: error.retriable });
-}
-
-/** With these retriable codes, the broker has written nothing. */
-const NOT_WRITTEN = ["UNKNOWN_TOPIC", "UNKNOWN_PARTITION", "LEADER_NOT_AVAILABLE", "NOT_ENOUGH_REPLICAS", "THROTTLED"];
-
-/** Converts the refusal of a write on a stream. Unlike a status, it does not tell whether the write may count. */
-export function fromAck(field: ErrorField): ThalwegError {
-  const error = fromField(field);
-  error.maybeWritten = error.retriable && !hasCode(error, ...NOT_WRITTEN) && !field.notLeader;
-  return error;
 }
 
 /** Refuses the result of a function with `yield`, none of whose code has run. Its record would be committed. */

@@ -4,7 +4,7 @@ import { types } from "node:util";
 
 /** Returns false for a text with a lone surrogate, which UTF-8 cannot hold. */
 export function isText(value: unknown): value is string {
-  return typeof value === "string" && !/\p{Surrogate}/u.test(value);
+  return typeof value === "string" && value.isWellFormed();
 }
 
 /** Returns true for the digits of a whole number that no `number` holds, or prints as. */

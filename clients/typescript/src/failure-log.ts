@@ -10,11 +10,16 @@ function onExit(): void {
   for (const log of pending) log.end();
 }
 
-/** Logs the records that fail while nobody waits for them: the first at once, then one line for each interval. */
+/**
+ * Logs the records that fail while nobody waits for them: the first at once, then one line for each interval. If the
+ * process ends with records whose loss the program has not seen, its exit code is not 0.
+ */
 export class FailureLog {
   readonly #log: Logger;
   /** The records in all buffers. */
   #buffered = 0;
+  /** The producers with a failure that no flush has thrown. */
+  readonly #unreported = new Set<object>();
   #count = 0;
   #last = "";
   #pause: NodeJS.Timeout | undefined;
@@ -28,6 +33,14 @@ export class FailureLog {
     const before = this.#buffered;
     this.#buffered += change;
     if (before === 0 || this.#buffered === 0) this.#watchExit();
+  }
+
+  /** Notes whether a producer has a failure that no flush has thrown. */
+  setUnreported(producer: object, hasFailure: boolean): void {
+    if (hasFailure === this.#unreported.has(producer)) return;
+    if (hasFailure) this.#unreported.add(producer);
+    else this.#unreported.delete(producer);
+    this.#watchExit();
   }
 
   /** Notes failed records. */
@@ -48,8 +61,10 @@ export class FailureLog {
     if (count > 0) this.#log.warn(`${count} record(s) failed, the last one for ${this.#last}`);
   }
 
-  /** Logs what is lost when the process ends. */
+  /** Logs what is lost when the process ends, and sets the exit code. */
   end(): void {
+    const hasLoss = this.#buffered > 0 || this.#unreported.size > 0;
+    if (hasLoss && !Number(process.exitCode)) process.exitCode = 1;
     if (this.#buffered > 0) {
       this.#log.warn(
         `the process ends before ${this.#buffered} record(s) are acknowledged; await client.close() first`,
@@ -60,7 +75,7 @@ export class FailureLog {
 
   #watchExit(): void {
     if (pending.size === 0) process.on("exit", onExit);
-    if (this.#buffered + this.#count > 0) pending.add(this);
+    if (this.#buffered + this.#count + this.#unreported.size > 0) pending.add(this);
     else pending.delete(this);
     if (pending.size === 0) process.off("exit", onExit);
   }

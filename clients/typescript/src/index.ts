@@ -12,10 +12,11 @@ export type { DeadRecord, ListDeadOptions, RecordPlace, Redrive, RedriveOptions 
 export type { Cancellation, DelayedRecord, Due, ListDelayedOptions, Rescheduling } from "./delays.js";
 export type { Duration, DurationFields } from "./duration.js";
 export { OffsetConflict, PermanentError, Reject, Retry, Snooze, ThalwegError } from "./error.js";
+export type { FilterStart } from "./filters.js";
 export type { PartitionsCallback } from "./member.js";
 export { partitionForKey } from "./partitioner.js";
 export type { DeliveryCallback, Producer, SendAllOptions } from "./producer.js";
-export type { Queue, QueuePartition } from "./queues.js";
+export type { Queue, QueuePartition, QueueTenant } from "./queues.js";
 export type { ReadOptions } from "./reader.js";
 export type { ConsumerRecord, Data, Header, Job, Message, Position, TopicPartition } from "./record.js";
 export type { BatchOptions, RunOptions } from "./run.js";

@@ -1,7 +1,7 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { Logger } from "./connection.js";
 import { fromField, ThalwegError } from "./error.js";
-import { ErrorCode, type Record as WireRecord } from "./gen/thalweg/v1/common_pb.js";
+import type { Record as WireRecord } from "./gen/thalweg/v1/common_pb.js";
 import {
   type Delivery,
   Outcome,
@@ -92,7 +92,7 @@ export class Locks {
     this.#unanswered.clear();
   }
 
-  /** Adds the lock of a record. If the handler of an earlier delivery still runs, it gets the lock instead. */
+  /** Adds the lock of a record. If the handler of an earlier delivery still runs in time, it gets the lock instead. */
   hold(delivery: Delivery, { offset, timestampMs }: WireRecord, now: number): Lock | undefined {
     this.#credit--;
     const { topic, partition, lockId, lockMs, deliveryCount, timeoutMs = Number.POSITIVE_INFINITY } = delivery;
@@ -101,7 +101,7 @@ export class Locks {
     const id = { topic, partition, offset, lockId };
     const renewal = { id, renewIntervalMs, renewAt: now + renewIntervalMs, renewedAt: now };
     for (const earlier of deliveryCount > 1 ? this.held : []) {
-      if (earlier.identity === identity && earlier.deliveryCount < deliveryCount) {
+      if (earlier.identity === identity && earlier.deliveryCount < deliveryCount && now < earlier.timeoutAt) {
         Object.assign(earlier, renewal);
         return undefined;
       }
@@ -126,7 +126,7 @@ export class Locks {
   /** Applies an answer. Throws an error that ends the worker. */
   settled(answer: WorkSettled): void {
     const sent = this.#unanswered.get(answer.settleId) ?? [];
-    if (answer.error && !answer.error.retriable && !sent.some(isSnooze)) throw fromField(answer.error);
+    if (answer.error && !answer.error.retriable) throw fromField(answer.error);
     const errors = new Map(answer.failures.map(({ index, error }) => [index, error]));
     for (const [index, pending] of sent.entries()) {
       const [{ lock, verdict }, field] = [pending, answer.error ?? errors.get(index)];
@@ -134,9 +134,6 @@ export class Locks {
         lock.renewAt = lock.renewedAt + lock.renewIntervalMs;
       } else if (field.retriable) {
         this.#failed.push({ ...pending, isRepeated: true });
-      } else if (isSnooze(pending) && field.code !== ErrorCode.LOCK_LOST) {
-        this.#log.warn(`queue ${this.#group}: cannot snooze ${place(lock)}, so its delivery counts: ${field.message}`);
-        this.finish(lock, { ...verdict, outcome: Outcome.RELEASE });
       } else if (this.#isNeeded(pending)) {
         const [error, verb] = [fromField(field), verdict.outcome === Outcome.RENEW ? "renew" : "settle"];
         const level = pending.isRepeated && !this.held.has(lock) ? "info" : "warn";
@@ -183,10 +180,7 @@ export class Locks {
     const credit = isStopping ? 0 : capacity - this.held.size - this.#credit;
     this.#credit += credit;
     this.#unsent = this.#unsent.filter((one) => this.#isNeeded(one));
-    // A broker that does not know snoozes refuses their whole message.
-    const kinds = this.#unsent.slice(0, SETTLEMENTS_PER_REQUEST).map(isSnooze);
-    const firstOther = kinds.indexOf(!kinds[0]);
-    const pending = this.#unsent.splice(0, firstOther < 0 ? kinds.length : firstOther);
+    const pending = this.#unsent.splice(0, SETTLEMENTS_PER_REQUEST);
     if (pending.length === 0) return credit > 0 ? { credit } : undefined;
     this.#unanswered.set(++this.#settleId, pending);
     const settlements = pending.map(({ lock, verdict }) => ({ ...lock.id, ...verdict }));
@@ -203,10 +197,6 @@ export class Locks {
     const all = [this.#unsent, this.#failed, ...this.#unanswered.values()].flat();
     return all.filter(({ verdict }) => verdict.outcome !== Outcome.RENEW).length;
   }
-}
-
-function isSnooze({ verdict }: Pending): boolean {
-  return verdict.outcome === Outcome.SNOOZE;
 }
 
 /** Names a job in the log. */

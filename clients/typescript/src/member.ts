@@ -35,6 +35,8 @@ class PartitionState {
   committed = -1;
   /** The offset and the leader epoch that the application has asked to commit. */
   marked: [offset: number, leaderEpoch: number] = [-1, -1];
+  /** The offset of the application's last record or seek, until it has asked to commit that. Otherwise -1. */
+  lastUnmarked = -1;
   chunks: Chunk[] = [];
   queuedBytes = 0;
   queuedRecords = 0;
@@ -220,6 +222,7 @@ export class Member {
     if (!seeksAgain && (!partition.isResumed || partition.done < offset))
       [partition.done, partition.leaderEpoch] = [offset, -1];
     if (!partition.isResumed || partition.marked[0] < offset) partition.marked = [offset, -1];
+    if (!seeksAgain && (!partition.isResumed || partition.lastUnmarked < offset)) partition.lastUnmarked = -1;
     partition.topicId = hex(assigned.topicId);
     partition.committed = offset;
     partition.lastSeek = 0;
@@ -305,6 +308,7 @@ export class Member {
     }
     if (partition.job) partition.beforeSeek ??= [partition.done, partition.leaderEpoch];
     partition.generation++;
+    partition.lastUnmarked = offset;
     partition.isResumed = false;
     [partition.done, partition.leaderEpoch, partition.isSought] = [offset, -1, true];
     if (!partition.isReading) return;
@@ -331,22 +335,22 @@ export class Member {
 
   #receive(data: PartitionData): void {
     const name = `${data.topic}-${data.partition}`;
+    const partition = this.#partitions.get(name);
+    const isCurrent = partition?.isReading && data.tag >= partition.lastSeek;
     if (data.error) {
-      this.#log.warn(`cannot read ${name}; retrying: ${fromField(data.error).message}`);
+      const error = fromField(data.error);
+      if (isCurrent && error.code === "OFFSET_OUT_OF_RANGE") throw failedSeek(partition);
+      this.#log.warn(`cannot read ${name}; retrying: ${error.message}`);
       return;
     }
     const encoded = data.data.case === "records" ? data.data.value.records : [];
     const credit = encoded.reduce((sum, record) => sum + RECORD_CREDIT + dataBytes(record), 0);
     this.#credit -= credit;
-    const partition = this.#partitions.get(name);
-    if (partition?.isReading && data.tag >= partition.lastSeek) {
+    if (isCurrent) {
       const first = encoded[0]?.offset ?? partition.done;
       if (partition.isSought && !partition.isResumed && first < partition.done) {
-        // The broker has begun again at the first record. Neither that nor the seek may be committed.
-        const text = `the seek to ${partition.done} is after the end of ${name}`;
-        partition.marked = [partition.committed, -1];
-        [partition.done, partition.leaderEpoch] = partition.marked;
-        throw new ThalwegError("OFFSET_OUT_OF_RANGE", text);
+        // A broker of version 0.11 has begun again at the first record.
+        throw failedSeek(partition);
       }
       // An event without records costs no credit, but it takes memory.
       const size = Math.max(credit, RECORD_CREDIT);
@@ -425,6 +429,7 @@ export class Member {
     const records = chunk.records.slice(chunk.index, chunk.index + limit);
     chunk.index += records.length;
     partition.queuedRecords -= records.length;
+    partition.lastUnmarked = records.at(-1)?.offset ?? partition.lastUnmarked;
     job.nextOffset = chunk.records[chunk.index]?.offset ?? chunk.nextOffset;
     job.leaderEpoch = chunk.leaderEpoch;
     if (chunk.index === chunk.records.length) {
@@ -444,7 +449,7 @@ export class Member {
     if (ready.length > 0 && !isFull && queued < limit && now < this.batchDue) return undefined;
     this.batchDue = undefined;
     const [jobs, parts]: [Job[], ConsumerRecord[][]] = [[], []];
-    for (let left = limit; left > 0; ) {
+    for (let left = limit; left > 0;) {
       const last = jobs.at(-1);
       const job = last?.partition.chunks.length ? last : this.take(left);
       if (!job) break;
@@ -476,6 +481,7 @@ export class Member {
     if (job.notice) this.#endNotice();
     if (job.others) for (const other of job.others) this.finish(other);
     advance(job);
+    markSkipped(partition);
     partition.job = partition.beforeSeek = undefined;
     this.#schedule(partition);
   }
@@ -490,6 +496,7 @@ export class Member {
       if (partition.job) advance(partition.job);
       if (partition.isOwned) {
         [partition.marked, partition.beforeSeek] = [[partition.done, partition.leaderEpoch], undefined];
+        partition.lastUnmarked = -1;
       } else if (partition.done > this.#toCommit(partition)[0]) {
         gone.add(String(partition));
         [partition.done, partition.leaderEpoch] = partition.marked;
@@ -509,9 +516,13 @@ export class Member {
       if (after > partition.done) {
         // The record is from before a seek or a revocation.
         gone.add(name);
-      } else if (after > partition.marked[0] || partition.isSought) {
+        continue;
+      }
+      if (after > partition.marked[0] || partition.isSought) {
         partition.marked = [after, after === partition.done ? partition.leaderEpoch : -1];
       }
+      if (record.offset >= partition.lastUnmarked) partition.lastUnmarked = -1;
+      markSkipped(partition);
     }
     if (gone.size > 0)
       this.#log.warn(`some records of ${[...gone].join(" ")} are not committed, and will be read again`);
@@ -583,6 +594,13 @@ function advance({ partition, generation, nextOffset, leaderEpoch }: Job): void 
   partition.leaderEpoch = leaderEpoch;
 }
 
+/** Lets the next commit include the offsets that the broker has skipped, if no record before them is unmarked. */
+function markSkipped(partition: PartitionState): void {
+  if (partition.isOwned && partition.lastUnmarked < 0 && partition.done > partition.marked[0]) {
+    partition.marked = [partition.done, partition.leaderEpoch];
+  }
+}
+
 function disown(partitions: PartitionState[]): void {
   for (const partition of partitions) partition.isOwned = partition.isSought = false;
 }
@@ -594,4 +612,12 @@ function sorted(partitions: PartitionState[]): TopicPartition[] {
 
 function hex(bytes: Uint8Array): string {
   return Buffer.from(bytes).toString("hex");
+}
+
+/** Takes back a seek beyond the end, so that it is not committed. Returns the error that ends the consumer. */
+function failedSeek(partition: PartitionState): ThalwegError {
+  const text = `the seek to ${partition.done} is after the end of ${partition.topic}-${partition.index}`;
+  partition.marked = [partition.committed, -1];
+  [partition.done, partition.leaderEpoch] = partition.marked;
+  return new ThalwegError("OFFSET_OUT_OF_RANGE", text);
 }

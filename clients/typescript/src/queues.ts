@@ -18,12 +18,31 @@ export interface QueuePartition extends TopicPartition {
   problem: string | null;
   /** The number of jobs that have died. */
   deadTotal: number;
-  /** The number of accepted jobs. This total and the next two are null below feature level 19. */
+  /** The number of accepted jobs. */
   acceptedTotal: number | null;
   /** The number of failed deliveries that were followed by a retry. */
   retriedTotal: number | null;
   /** The number of jobs that were deleted from their topic before they were done. */
   expiredTotal: number | null;
+  /** Whether more records may wait than `waiting` says, for example because the leader does not answer. */
+  isPartial: boolean;
+  /** The number of records that the queue's filter has skipped. */
+  skippedTotal: number | null;
+  /** The rank of the topic: 1 is the highest. It is 0 if the queue has no priorities. */
+  priority: number;
+  /** Whether the filter and fairness do not see all waiting records yet. */
+  isLookaheadFull: boolean;
+}
+
+/** The unfinished jobs of one tenant of a fair queue. */
+export interface QueueTenant {
+  /** The first 256 bytes of the key or header. It is null if the jobs have none, or if it could not be read in time. */
+  name: Buffer | null;
+  /** Whether the jobs name no tenant. */
+  isUnnamed: boolean;
+  waiting: number;
+  locked: number;
+  retrying: number;
 }
 
 /** The description of a queue. */
@@ -37,6 +56,8 @@ export interface Queue {
   isPaused: boolean;
   /** The number of waiting and running jobs, for autoscalers. It is null if it is not known. */
   backlog: number | null;
+  /** The 10 largest tenants of a fair queue, largest first. It is empty unless the caller may read all its topics. */
+  tenants: QueueTenant[];
 }
 
 /** Changes settings of a queue. */
@@ -50,7 +71,7 @@ export async function configureQueue(
 
 /** Describes a queue. */
 export async function describeQueue(connection: Connection, group: string): Promise<Queue> {
-  const queue = await call(connection, QueueService.method.describeQueue, { groupId: group });
+  const queue = await call(connection, QueueService.method.describeQueue, { groupId: group, withTenants: true });
   const partitions = queue.partitions.map((one) => ({
     topic: one.topic,
     partition: one.partition,
@@ -64,6 +85,17 @@ export async function describeQueue(connection: Connection, group: string): Prom
     acceptedTotal: known(one.acceptedTotal),
     retriedTotal: known(one.retriedTotal),
     expiredTotal: known(one.expiredTotal),
+    isPartial: one.startOffset === undefined || one.logEndOffset === undefined,
+    skippedTotal: known(one.skippedTotal),
+    priority: one.priority,
+    isLookaheadFull: one.isLookaheadFull,
+  }));
+  const tenants = queue.tenants.map((one) => ({
+    name: one.name ? Buffer.from(one.name) : null,
+    isUnnamed: one.isUnnamed,
+    waiting: Number(one.waiting),
+    locked: Number(one.locked),
+    retrying: Number(one.retrying),
   }));
   const settings = Object.fromEntries(queue.settings.map(({ name, value }) => [name, value]));
   return {
@@ -73,6 +105,7 @@ export async function describeQueue(connection: Connection, group: string): Prom
     settings,
     isPaused: queue.isPaused,
     backlog: known(queue.backlog),
+    tenants,
   };
 }
 

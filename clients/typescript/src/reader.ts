@@ -6,6 +6,7 @@ import {
   ConsumerService,
   type FetchPartition,
   FetchPartitionSchema,
+  type ListOffsetsResult,
   OffsetSpec,
 } from "./gen/thalweg/v1/consumer_pb.js";
 import { skipped } from "./member.js";
@@ -28,6 +29,8 @@ export interface ReadOptions {
   untilEnd?: boolean;
   /** Whether to get the records of open and aborted transactions too. Default false. */
   readUncommitted?: boolean;
+  /** The broker skips the records that fail this filter, such as "key=order-7". Default: none. */
+  filter?: string;
   /** Ends the loop without an error. */
   signal?: AbortSignal;
 }
@@ -51,6 +54,7 @@ export class Reader {
       partitions: "any",
       untilEnd: "boolean",
       readUncommitted: "boolean",
+      filter: "string",
       signal: "any",
     });
   }
@@ -103,7 +107,7 @@ export class Reader {
     }
   }
 
-  /** Returns the ends of all acknowledged records, once no open transaction hides records before them. */
+  /** Returns the ends of all acknowledged records, once they are replicated and no open transaction hides them. */
   async #stableEnds(partitions: readonly number[]): Promise<Map<number, bigint>> {
     const ends = await this.#offsets(partitions, OffsetSpec.LATEST, 0n, true);
     for (const deadline = now() + this.#connection.timeoutMs; ; await sleep(RETRY_PAUSE_MS)) {
@@ -111,7 +115,8 @@ export class Reader {
       const held = partitions.find((one) => (stable.get(one) ?? 0n) < (ends.get(one) ?? 0n));
       if (held === undefined) return ends;
       if (now() > deadline) {
-        const text = `an open transaction hides records of ${this.#topic}-${held}; end it, or read again later`;
+        const cause = "an open transaction hides them, or they are not replicated yet";
+        const text = `records of ${this.#topic}-${held} cannot be read: ${cause}; read again later`;
         throw new ThalwegError("WAIT_TIMED_OUT", text, { retriable: true });
       }
     }
@@ -126,7 +131,7 @@ export class Reader {
     indexes: readonly number[],
     spec: OffsetSpec,
     timestampMs = 0n,
-    uncommitted = this.#options.readUncommitted,
+    acknowledged = false,
   ): Promise<Map<number, bigint>> {
     const partitions = indexes.map((partition) => ({
       topic: this.#topic,
@@ -135,7 +140,9 @@ export class Reader {
       spec,
       timestampMs,
     }));
-    const request = { partitions, isolationLevel: isolation(uncommitted) };
+    const request = { partitions, isolationLevel: isolation(acknowledged || this.#options.readUncommitted) };
+    const offsetOf = (result: ListOffsetsResult): bigint =>
+      acknowledged ? (result.acknowledgedEndOffset ?? result.offset) : result.offset;
     for (const deadline = now() + this.#connection.timeoutMs; ; await sleep(RETRY_PAUSE_MS)) {
       const { results } = await this.#connection.call(
         ConsumerService.method.listOffsets,
@@ -144,14 +151,15 @@ export class Reader {
         this.#options,
       );
       const error = results.find((result) => result.error)?.error;
-      if (!error) return new Map(results.map((result) => [result.partition, result.offset]));
+      if (!error) return new Map(results.map((result) => [result.partition, offsetOf(result)]));
       if (!error.retriable || now() > deadline) throw fromField(error);
     }
   }
 
   /** Returns the next records, or none after a second. */
   async #poll(partitions: FetchPartition[]): Promise<ConsumerRecord[]> {
-    const request = { partitions, maxWaitMs: 1000, isolationLevel: isolation(this.#options.readUncommitted) };
+    const { filter, readUncommitted } = this.#options;
+    const request = { partitions, maxWaitMs: 1000, isolationLevel: isolation(readUncommitted), filter };
     const answer = await this.#connection
       .call(ConsumerService.method.fetch, request, undefined, this.#options)
       .catch((thrown) => {
@@ -159,6 +167,9 @@ export class Reader {
         if (!partitions[0] || partitions.length > 1 || error.retriable) throw error;
         return this.#recover(partitions[0], error);
       });
+    if (filter && answer && !answer.isFiltered) {
+      throw new ThalwegError("UNSUPPORTED", "the broker is too old to filter a read; upgrade it");
+    }
     const answered = answer?.partitions ?? [];
     for (const data of answered) {
       const position = this.#positions.get(data.partition) as FetchPartition;

@@ -1,19 +1,12 @@
 import { types } from "node:util";
-import {
-  type Context,
-  context,
-  createTraceState,
-  isSpanContextValid,
-  type Span,
-  type SpanContext,
-  trace,
-} from "@opentelemetry/api";
+import { type Context, context, ROOT_CONTEXT, type Span, trace } from "@opentelemetry/api";
 import type { Duration } from "./duration.js";
 import { invalid } from "./error.js";
 import { IsolationLevel, type Record as WireRecord } from "./gen/thalweg/v1/common_pb.js";
 import type { PartitionData } from "./gen/thalweg/v1/consumer_pb.js";
 import type { Delivery } from "./gen/thalweg/v1/queue_pb.js";
 import { checkNames } from "./options.js";
+import { type Carrier, extract, inject } from "./propagation.js";
 
 /** A key or a value to write. Text is encoded as UTF-8. `null` differs from an empty value. */
 export type Data = Uint8Array | string | null;
@@ -41,6 +34,8 @@ export interface Message {
   deliverAt?: Date | number;
   /** The id for `cancelDelayed`, of at most 249 bytes. Messages may share it. Default: a new id. */
   delayId?: string;
+  /** Whether the delayed message replaces the waiting records that have its key and its id. Not in a transaction. */
+  replace?: boolean;
   /**
    * Where the partition must end: the offset after its last record. Otherwise the message fails with `OffsetConflict`.
    * It needs a key, a partition, or a topic with one partition.
@@ -108,8 +103,7 @@ export class ConsumerRecord {
 
   /** Returns the OpenTelemetry context in which the record was sent. Handlers continue it, or link to it. */
   traceContext(base: Context = context.active()): Context {
-    const sender = senderOf(this.headers);
-    return sender ? trace.setSpanContext(base, sender) : base;
+    return contextOf(this.headers, base);
   }
 }
 
@@ -134,18 +128,21 @@ export class Job extends ConsumerRecord {
   }
 }
 
-/** Returns the trace context in these headers, if it is valid. */
-function senderOf(headers: readonly Header<Data>[]): SpanContext | undefined {
-  const text = (name: string) => {
-    const value = headers.findLast((header) => header[0] === name)?.[1];
-    return typeof value === "string" ? value : asBuffer(copy(value))?.toString();
-  };
-  const [, traceId, spanId, flags] =
-    text("traceparent")?.match(/^(?!ff)[\da-f]{2}-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})/) ?? [];
-  if (!traceId || !spanId || !flags) return undefined;
-  const traceState = createTraceState(text("tracestate"));
-  const sender = { traceId, spanId, traceFlags: Number.parseInt(flags, 16), traceState, isRemote: true };
-  return isSpanContextValid(sender) ? sender : undefined;
+/** Returns `base` with the OpenTelemetry context in these headers. */
+function contextOf(headers: readonly Header<Data>[], base: Context): Context {
+  if (headers.length === 0) return base;
+  const carrier: Carrier = Object.create(null);
+  for (const [name, value] of headers) {
+    if (value != null) carrier[name] = typeof value === "string" ? value : String(copy(value));
+  }
+  return extract(base, carrier);
+}
+
+/** Returns the headers that carry the context, except those that are `present`. */
+function missingHeaders(from: Context, present: readonly Header<Data>[]): Header<Data>[] {
+  const has = (name: string) => present.some((header) => header[0] === name);
+  // With the record's own `traceparent`, the state would describe another span.
+  return Object.entries(inject(from)).filter(([name]) => !has(name) && !(name === "tracestate" && has("traceparent")));
 }
 
 function asBuffer(bytes: Uint8Array | undefined): Buffer | null {
@@ -158,9 +155,10 @@ export function decode({ topic, partition, data }: PartitionData): ConsumerRecor
   return data.case === "records" ? data.value.records.map((one) => new ConsumerRecord(topic, partition, one)) : [];
 }
 
-const OPTIONS = ["delayMs", "deliverAt", "delayId", "expectedOffset", "messageId"] as const;
+const OPTIONS = ["delayMs", "deliverAt", "delayId", "replace", "expectedOffset", "messageId"] as const;
 const FIELDS = ["value", "key", "headers", "partition", "timestampMs", ...OPTIONS] as const;
 const MESSAGE_ID = "thalweg-message-id";
+const DELAY_HEADER = /^thalweg-(delay|delay-id|delay-replace|deliver-at)$/;
 const MAX_ID_BYTES = 249;
 /** Milliseconds before March 1973 can only be meant as seconds, and those after the year 9999 as a smaller unit. */
 const [FIRST_TIME_MS, LAST_TIME_MS] = [100_000_000_000, 253_402_300_799_999];
@@ -188,26 +186,21 @@ export function messageIdOf({ headers }: WireRecord): Uint8Array | undefined {
 }
 
 /**
- * Copies a message, so that the caller may reuse its buffers. If it has a trace context, links the span to it. Otherwise
- * adds one.
+ * Copies a message, so that the caller may reuse its buffers. If it has a trace context, links the span to it. Adds the
+ * headers of the active context that it lacks.
  */
 export function encode(message: Message, own?: Span, added?: Header<Data>[]): WireRecord {
   if (message?.value === undefined) throw new TypeError("a message is an object with a `value`, which may be null");
   checkNames(message, ...FIELDS);
   const given = message.headers ?? [];
   let headers: Header<Data>[] = Symbol.iterator in given ? [...given] : Object.entries(given);
-  const creator = own && senderOf(headers);
+  const creator = own && trace.getSpanContext(contextOf(headers, ROOT_CONTEXT));
   // The spans of older tracers lack this method.
   if (creator) own.addLink?.({ context: creator });
-  const span = own?.spanContext() ?? trace.getSpanContext(context.active());
-  if (span && isSpanContextValid(span) && !headers.some(([name]) => name === "traceparent")) {
-    headers.push(["traceparent", `00-${span.traceId}-${span.spanId}-${span.traceFlags.toString(16).padStart(2, "0")}`]);
-    const state = span.traceState?.serialize();
-    if (state) headers.push(["tracestate", state]);
-  }
+  headers.push(...missingHeaders(own ? trace.setSpan(context.active(), own) : context.active(), headers));
   if (message.messageId != null) headers.push([MESSAGE_ID, checkId("messageId", message.messageId)]);
   // A record that is delayed again may still have the headers of its last delay.
-  if (added) headers = [...headers.filter(([name]) => !/^thalweg-(delay|delay-id|deliver-at)$/.test(name)), ...added];
+  if (added) headers = [...headers.filter(([name]) => !DELAY_HEADER.test(name)), ...added];
   return {
     $typeName: "thalweg.v1.Record",
     key: copy(message.key),

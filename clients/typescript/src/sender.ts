@@ -6,7 +6,7 @@ import type { Connection, Control } from "./connection.js";
 import { delayHeaders } from "./delays.js";
 import type { Duration } from "./duration.js";
 import { asThalwegError, copyOf, hasCode, invalid, OffsetConflict, ThalwegError } from "./error.js";
-import type { Record as WireRecord } from "./gen/thalweg/v1/common_pb.js";
+import { Routing, type Record as WireRecord } from "./gen/thalweg/v1/common_pb.js";
 import { type ProduceResponse, ProducerService } from "./gen/thalweg/v1/producer_pb.js";
 import { parse, toNumber } from "./options.js";
 import { partitionForKey } from "./partitioner.js";
@@ -17,6 +17,7 @@ import { Notifier, now, parseWait, turnOfEventLoop, type WaitOptions, within } f
 /** A batch stays below the 1 MiB that nginx allows for a request by default. */
 const BATCH_BYTES = 512 << 10;
 const MAX_RECORD_BYTES = 63 << 20;
+const MAX_FAILED_BATCHES = 1_000;
 /** Without the option `lingerMs`, a batch waits at most this long for the requests that are under way. */
 const MAX_ADAPTIVE_LINGER_MS = 5;
 /** A number of partitions routes keys only this long after its request. Adding partitions waits as long. */
@@ -65,10 +66,7 @@ class Batch {
   expected: number | undefined;
   /** The first failure of a record that is not awaited. */
   failure: ThalwegError | undefined;
-  end!: (outcomes: Outcomes) => void;
-  readonly done = new Promise<Outcomes>((resolve) => {
-    this.end = resolve;
-  });
+  readonly done = Promise.withResolvers<void>();
 }
 
 /** The ordinary or the delayed batches of one partition. One task writes them, one after the other. */
@@ -161,8 +159,8 @@ export class Sender {
   readonly #topicsInLine = new Set<string>();
   #identity: Promise<Identity> | undefined;
   readonly #unfinished = new Set<Batch>();
-  /** The first batch with a failure since the last flush. */
-  #failed: Batch | undefined;
+  /** The batches with a failure that no flush has waited for. */
+  readonly #failed = new Set<Batch>();
   #isClosed = false;
   /** Aborted when the sender gives its records up, with their error as the reason. */
   #writing = new AbortController();
@@ -322,9 +320,11 @@ export class Sender {
 
   /** The client keeps only the senders that it must flush. A transactional producer does that itself. */
   #tellClient(): void {
-    const isBusy = !this.transactionalId && (this.#line || this.#failed || this.#unfinished.size > 0);
-    if (isBusy) this.#connection.busy.add(this);
+    if (this.transactionalId) return;
+    const hasFailure = this.#failed.size > 0;
+    if (this.#line || hasFailure || this.#unfinished.size > 0) this.#connection.busy.add(this);
     else this.#connection.busy.delete(this);
+    this.#connection.failures.setUnreported(this, hasFailure);
   }
 
   #knownTopic({ topic, partition = 0, needsLease, nextAt }: Entry): TopicState | undefined {
@@ -456,7 +456,7 @@ export class Sender {
       batch.failure ??= outcome;
       unawaited++;
     }
-    if (batch.failure) this.#failed ??= batch;
+    if (batch.failure && this.#failed.size < MAX_FAILED_BATCHES) this.#failed.add(batch);
     this.#unfinished.delete(batch);
     this.#usedBytes -= batch.size;
     this.#tellClient();
@@ -467,7 +467,10 @@ export class Sender {
       endSend(span, outcome, outcome instanceof ThalwegError ? undefined : outcome);
       waiter?.report?.(outcome);
     }
-    batch.end(outcomes);
+    // A failed batch is kept until a flush.
+    batch.records.length = 0;
+    batch.watched.clear();
+    batch.done.resolve();
     this.#room.notify();
   }
 
@@ -496,6 +499,7 @@ export class Sender {
       queue.sequence = 0;
       queue.isInDoubt = false;
     }
+    const hasOptions = queue.isDelayed || expected !== undefined || records.some(messageIdOf);
     const request = {
       topic: queue.topic.name,
       partition: queue.partition,
@@ -505,13 +509,12 @@ export class Sender {
       delay: queue.isDelayed ? {} : undefined,
       expectedOffset: expected === undefined ? undefined : BigInt(expected),
       positionsOptional: true,
+      // A broker that would ignore the options refuses this routing.
+      routing: hasOptions ? Routing.ANY_RECENT_BROKER : undefined,
     };
-    const hasIds = records.some(messageIdOf);
     let positions: Position[];
     try {
-      const answer = await (queue.isDelayed || expected !== undefined || hasIds
-        ? this.#connection.checkedProduce(request, hasIds, deadline, queue.control)
-        : this.#connection.call(ProducerService.method.produce, request, deadline, queue.control));
+      const answer = await this.#connection.call(ProducerService.method.produce, request, deadline, queue.control);
       positions = positionsOf(queue, answer, records.length);
     } catch (thrown) {
       const error = asThalwegError(thrown);
@@ -565,7 +568,7 @@ export class Sender {
   /** Starts all sequences at 0. No batch may be unfinished. */
   beginTransaction(identity: Identity): void {
     this.#identity = Promise.resolve(identity);
-    this.#failed = undefined;
+    this.#failed.clear();
     this.#control = this.#allowWriting();
     for (const topic of this.#topics.values()) topic.queues.clear();
   }
@@ -581,24 +584,24 @@ export class Sender {
     if (this.#topicsInLine.has(topic)) await this.#line;
     const queues = [...(this.#topics.get(topic)?.queues.values() ?? [])];
     if (queues.length > 0) this.#hurryAll();
-    await Promise.all(queues.map((queue) => queue.last?.done));
+    await Promise.all(queues.map((queue) => queue.last?.done.promise));
   }
 
   /** Waits for all earlier records. Throws their first failure, also if another flush has thrown it meanwhile. */
   async flush(options: WaitOptions = {}): Promise<void> {
-    const waiting = async (): Promise<(Batch | undefined)[]> => {
-      const earlier = [this.#failed, ...this.#unfinished];
+    const waiting = async (): Promise<Batch[]> => {
+      const earlier = [...this.#failed, ...this.#unfinished];
       await this.#line;
-      const batches = [...earlier, this.#failed, ...this.#unfinished];
+      const batches = [...earlier, ...this.#failed, ...this.#unfinished];
       this.#hurryAll();
-      await Promise.all(batches.map((batch) => batch?.done));
+      await Promise.all(batches.map((batch) => batch.done.promise));
       return batches;
     };
     const timedOut = () => this.timedOut("WAIT_TIMED_OUT", "some records have no acknowledgement yet", true);
     const batches = await within(waiting(), options, timedOut);
-    if (batches.includes(this.#failed)) this.#failed = undefined;
+    for (const batch of batches) this.#failed.delete(batch);
     this.#tellClient();
-    for (const batch of batches) if (batch?.failure) throw batch.failure;
+    for (const batch of batches) if (batch.failure) throw batch.failure;
   }
 
   /** Lets all unfinished records fail, and waits until they have. That needs no answer of a broker. */

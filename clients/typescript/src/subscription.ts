@@ -46,7 +46,7 @@ export interface ConsumerOptions {
   sessionTimeoutMs?: Duration;
   /** Makes the member static: it keeps its partitions through a restart within the session timeout. */
   instanceId?: string;
-  /** Whether finished records are committed. If false, only `commit` commits. Default true. */
+  /** Whether finished records are committed. If false, only `commit` commits them. Default true. */
   autoCommit?: boolean;
   /** Gets the member's new partitions, before their first record. It may call `seek`. */
   onAssigned?: PartitionsCallback;

@@ -72,8 +72,8 @@ function hasWaitedLong(record: ConsumerRecord): boolean {
 }
 
 /**
- * Calls a handler. Its span links to the senders of the records. It also continues the trace of a single record, unless
- * that record has waited long.
+ * Calls a handler. Its span links to the senders of the records. It gets the context of a single record, such as its
+ * baggage. It continues that record's trace too, unless the record has waited long.
  */
 export async function traced(
   records: ConsumerRecord[],
@@ -83,8 +83,9 @@ export async function traced(
 ): Promise<unknown> {
   const only = records.length === 1 ? records[0] : undefined;
   const own = tracer();
-  if (!own) return context.with(only?.traceContext() ?? context.active(), handle);
-  const parent = only && !hasWaitedLong(only) ? only.traceContext() : context.active();
+  const sent = only?.traceContext() ?? context.active();
+  if (!own) return context.with(sent, handle);
+  const parent = only && hasWaitedLong(only) ? context.active() : sent;
   const topic = records.every((one) => one.topic === records[0]?.topic) ? records[0]?.topic : undefined;
   const attributes = {
     ...describe("process", topic, server),
@@ -102,7 +103,7 @@ export async function traced(
     parent,
   );
   try {
-    return await context.with(trace.setSpan(parent, span), handle);
+    return await context.with(trace.setSpan(sent, span), handle);
   } catch (error) {
     if (!Object(error).isSnooze) fail(span, error);
     throw error;

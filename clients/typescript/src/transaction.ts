@@ -47,6 +47,11 @@ export interface Transaction {
   sendAll(topic: string, messages: Iterable<Message>, options: SendAllOptions): Promise<Position>;
 }
 
+/** @internal Whether a new transaction may succeed after this failure. A missing topic would fail each further one too. */
+export function isTransient(cause: unknown): boolean {
+  return isRetriable(cause) && !hasCode(cause, "UNKNOWN_TOPIC");
+}
+
 /** The calls that add messages to one transaction. */
 class Sends {
   /** Why no further message is accepted. */
@@ -73,9 +78,9 @@ class Sends {
     return work;
   }
 
-  /** Remembers the first failure. A missing topic would fail each further transaction too. */
+  /** Remembers the first failure. */
   #note(cause: unknown): void {
-    const retriable = isRetriable(cause) && !hasCode(cause, "UNKNOWN_TOPIC");
+    const retriable = isTransient(cause);
     this.failure ??= new ThalwegError("TRANSACTION_ABORTED", `a send has failed: ${cause}`, { retriable, cause });
   }
 

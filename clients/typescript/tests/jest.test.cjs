@@ -1,4 +1,4 @@
-// A service under Jest with its default settings, which load CommonJS. scripts/check-conformance runs this.
+// A service under Jest with its default settings, which load CommonJS. tools/check-conformance runs this.
 
 const { Client, PermanentError, ThalwegError } = require("thalweg");
 const { makeRecord, startDev } = require("thalweg/testing");

@@ -1,11 +1,14 @@
-// What only the library for Node.js has. scripts/check-conformance runs these tests with a server.
+// What only the library for Node.js has. tools/check-conformance runs these tests with a server.
 
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
+import { execFile, fork } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import dns from "node:dns";
+import { once } from "node:events";
 import { after, beforeEach, test } from "node:test";
+import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { Worker } from "node:worker_threads";
 import { Client, Retry, Snooze, ThalwegError } from "thalweg";
 import { AdminService } from "thalweg/v1/admin";
 import { ConsumerService } from "thalweg/v1/consumer";
@@ -33,6 +36,35 @@ test("each flush reports the failures that it has waited for, and they are logge
   await Promise.all([1, 2].map(() => assert.rejects(producer.flush(), { code: "MESSAGE_TOO_LARGE" })));
   await producer.flush();
   assert.match(warnings.join(), /MESSAGE_TOO_LARGE/);
+});
+
+test("a flush does not hide the failure of a later record", async (t) => {
+  // The token holds back the first request that follows, so the second record fails before the first flush ends.
+  let held;
+  const token = async () => {
+    const wait = held;
+    held = undefined;
+    await wait?.();
+    return "token";
+  };
+  const own = new Client(undefined, { token, logger: { warn: () => {} } });
+  t.after(() => own.close());
+  await own.growTopic(topic, 2);
+  const producer = own.producer(topic, { lingerMs: 0 });
+  const refused = { value: Buffer.alloc(2e6), partition: 0 };
+  await producer.enqueue(refused);
+  await producer.send({ value: "after the first failure", partition: 0 });
+  const release = await new Promise((onHeld) => {
+    held = () => new Promise(onHeld);
+    producer.enqueue({ value: "slow", partition: 1 });
+  });
+  const first = assert.rejects(producer.flush(), { code: "MESSAGE_TOO_LARGE" });
+  await new Promise(setImmediate);
+  await producer.enqueue(refused);
+  await producer.send({ value: "after the second failure", partition: 0 });
+  release();
+  await first;
+  await assert.rejects(producer.flush(), { code: "MESSAGE_TOO_LARGE" });
 });
 
 test("a flush ends the linger of a batch behind another one", { timeout: 60_000 }, async () => {
@@ -170,11 +202,47 @@ test("a name that gets a new address is looked up again", async (t) => {
   assert.equal(lookup.mock.callCount(), 2);
 });
 
-test("process.exit logs the records that it loses", async () => {
-  const program = `const producer = new (require("thalweg").Client)().producer("${topic}", { lingerMs: 60000 });
-    producer.enqueue({ value: "x" }).then(() => process.exit());`;
-  const { stderr } = await promisify(execFile)(process.execPath, ["--input-type=commonjs", "--eval", program]);
+/** Runs a program that has a `producer`. Returns its exit code and its log. */
+function runProgram(code, options = {}) {
+  const program = `const producer = new (require("thalweg").Client)().producer("${topic}", ${JSON.stringify(options)});
+    (async () => { ${code} })();`;
+  return promisify(execFile)(process.execPath, ["--input-type=commonjs", "--eval", program]).then(
+    ({ stderr }) => ({ code: 0, stderr }),
+    (failure) => failure,
+  );
+}
+
+test("process.exit logs the records that it loses, and fails", async () => {
+  const { code, stderr } = await runProgram(`await producer.enqueue({ value: "x" }); process.exit(0);`, {
+    lingerMs: 60_000,
+  });
   assert.match(stderr, /the process ends before 1 record/);
+  assert.equal(code, 1);
+});
+
+test("only a loss that the program has not seen changes an exit code of 0", async () => {
+  const large = "{ value: Buffer.alloc(2e6) }";
+  const programs = [
+    [`await producer.enqueue(${large});`, 1],
+    [`await producer.enqueue(${large}); process.exitCode = 7;`, 7],
+    [`await producer.enqueue(${large}); await producer.flush().catch(() => {});`, 0],
+    [`await producer.enqueue(${large}, () => {}); await producer.send(${large}).catch(() => {});`, 0],
+    [`await producer.enqueue({ value: "x" });`, 0],
+  ];
+  for (const [program, expected] of programs) assert.equal((await runProgram(program)).code, expected, program);
+});
+
+test("a worker thread and a forked process fail if they have not seen a loss", async () => {
+  const program = new URL("child.js", import.meta.url);
+  const starts = [
+    (argv) => new Worker(program, { argv, stderr: true }),
+    (argv) => fork(fileURLToPath(program), argv, { silent: true }),
+  ];
+  for (const start of starts) {
+    assert.equal((await once(start([topic, "2000000"]), "exit"))[0], 1);
+    assert.equal((await once(start([topic, "1"]), "exit"))[0], 0);
+  }
+  assert.equal((await client.read(topic, { untilEnd: true }).next()).value.value.length, 1);
 });
 
 test("calls at the same time share one lookup, and a signal ends a read", { timeout: 120_000 }, async () => {

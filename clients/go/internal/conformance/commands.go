@@ -19,6 +19,7 @@ type write struct {
 	DelayID        string `json:"delay_id"`
 	MessageID      string `json:"message_id"`
 	ExpectedOffset *int64 `json:"expected_offset"`
+	Replace        bool
 	Records        []struct{ Key, Value []byte }
 }
 
@@ -26,7 +27,7 @@ type command struct {
 	Command, Transaction string
 	Writes               []write
 	IDs                  []string
-	ID                   string
+	ID, Filter           string
 	To                   write
 	Offset               int64
 	Settings             map[string]string
@@ -40,7 +41,7 @@ func (w write) send(ctx context.Context, p *thalweg.Producer, t *thalweg.Transac
 		all = append(all, thalweg.Message{Key: one.Key, Value: one.Value})
 	}
 	message := thalweg.Message{Key: w.Key, Value: w.Value, Delay: millis(w.DelayMs), DelayID: w.DelayID, ExpectedOffset: w.ExpectedOffset}
-	message.MessageID = w.MessageID
+	message.MessageID, message.Replace = w.MessageID, w.Replace
 	if w.DeliverAtMs != 0 {
 		message.DeliverAt = time.UnixMilli(w.DeliverAtMs)
 	}

@@ -94,7 +94,7 @@ func exportSpans() {
 }
 
 func transactionOptions() *thalweg.TransactionOptions {
-	return &thalweg.TransactionOptions{ProducerOptions: thalweg.ProducerOptions{DeliveryTimeout: millis(job.DeliveryTimeoutMs)}}
+	return &thalweg.TransactionOptions{DeliveryTimeout: millis(job.DeliveryTimeoutMs)}
 }
 
 func limits(ctx context.Context) error {

@@ -18,6 +18,9 @@ import (
 	"time"
 
 	thalweg "github.com/thalweg-dev/thalweg/clients/go"
+	"go.opentelemetry.io/otel"
+	"go.opentelemetry.io/otel/baggage"
+	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
 )
 
@@ -37,9 +40,11 @@ var (
 		SessionTimeoutMs                 int64  `json:"session_timeout_ms"`
 		InstanceID                       string `json:"instance_id"`
 		TransactionalID                  string `json:"transactional_id"`
+		IgnoresSendErrors                bool   `json:"ignores_send_errors"`
 		DeadLetter                       string `json:"dead_letter"`
 		TraceID                          string `json:"trace_id"`
-		Notices, Health, Spans           bool
+		Tenant, Filter                   string
+		Notices, Health, Spans, Baggage  bool
 		TimeoutMs                        int64  `json:"timeout_ms"`
 		BatchRecords                     int    `json:"batch_records"`
 		BatchWaitMs                      int64  `json:"batch_wait_ms"`
@@ -82,6 +87,7 @@ func emitRecord(ctx context.Context, event string, r *thalweg.Record, more ...fi
 	emit(event, append(more, fields{
 		"partition": r.Partition, "offset": r.Offset, "timestamp_ms": r.Timestamp.UnixMilli(), "headers": headers,
 		"key": r.Key, "value": r.Value[:min(len(r.Value), 1000)], "trace_id": trace.SpanContextFromContext(ctx).TraceID(),
+		"tenant": baggage.FromContext(ctx).Member("tenant").Value(),
 	})...)
 }
 
@@ -202,6 +208,9 @@ func transform(ctx context.Context) error {
 	producer := client.TransactionalProducer(job.TransactionalID, transactionOptions())
 	return consumer().Transform(ctx, producer, func(ctx context.Context, r *thalweg.Record, t *thalweg.Transaction) error {
 		_, err := t.Send(ctx, job.To, thalweg.Message{Value: r.Value, Partition: &r.Partition})
+		if job.IgnoresSendErrors {
+			err = nil
+		}
 		return errors.Join(err, handle(ctx, r))
 	})
 }
@@ -221,7 +230,7 @@ func transactions(ctx context.Context) error {
 }
 
 func read(ctx context.Context) error {
-	options := &thalweg.ReadOptions{UntilEnd: true}
+	options := &thalweg.ReadOptions{UntilEnd: true, Filter: job.Filter}
 	if job.Offset != nil {
 		options.Start = thalweg.AtOffset(*job.Offset)
 	} else if job.TimeMs != 0 {
@@ -296,6 +305,16 @@ func run() (err error) {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
+	if job.Baggage {
+		otel.SetTextMapPropagator(propagation.NewCompositeTextMapPropagator(propagation.TraceContext{}, propagation.Baggage{}))
+	}
+	if job.Tenant != "" {
+		members, err := baggage.Parse("tenant=" + job.Tenant)
+		if err != nil {
+			return err
+		}
+		ctx = baggage.ContextWithBaggage(ctx, members)
+	}
 	if id, err := trace.TraceIDFromHex(job.TraceID); err == nil {
 		span := trace.SpanContextConfig{TraceID: id, SpanID: trace.SpanID{1}, TraceFlags: trace.FlagsSampled}
 		ctx = trace.ContextWithSpanContext(ctx, trace.NewSpanContext(span))

@@ -81,6 +81,13 @@ func (c command) administerQueue(ctx context.Context) (fields, error) {
 		return nil, client.ResumeQueue(ctx, job.Group)
 	case "describe":
 		return describeQueue(ctx)
+	case "filter_queue":
+		return describeStarts(client.SetQueueFilter(ctx, job.Group, c.Filter))
+	case "filter_group":
+		return describeStarts(client.SetGroupFilter(ctx, job.Group, c.Filter))
+	case "group_filter":
+		filter, err := client.GroupFilter(ctx, job.Group)
+		return fields{"filter": filter}, err
 	case "dead":
 		found, err := client.ListDeadRecords(ctx, job.Group, nil)
 		offsets := []int64{}
@@ -105,6 +112,14 @@ func (c command) administerQueue(ctx context.Context) (fields, error) {
 	return nil, fmt.Errorf("there is no command %s", c.Command)
 }
 
+func describeStarts(starts []thalweg.FilterStart, err error) (fields, error) {
+	offsets := []int64{}
+	for _, one := range starts {
+		offsets = append(offsets, one.Offset)
+	}
+	return fields{"offsets": offsets}, err
+}
+
 func describeCount(wasDead bool, err error) (fields, error) {
 	if wasDead {
 		return fields{"records": 1}, err
@@ -117,9 +132,13 @@ func describeQueue(ctx context.Context) (fields, error) {
 	if err != nil {
 		return nil, err
 	}
-	only := queue.Partitions[0]
+	only, tenants := queue.Partitions[0], [][]any{}
+	for _, one := range queue.Tenants {
+		tenants = append(tenants, []any{string(one.Name), one.Waiting})
+	}
 	return fields{
 		"settings": queue.Settings, "is_paused": queue.IsPaused, "backlog": queue.Backlog, "dead_total": only.DeadTotal,
 		"accepted_total": only.AcceptedTotal, "retried_total": only.RetriedTotal, "expired_total": only.ExpiredTotal,
+		"skipped_total": only.SkippedTotal, "priority": only.Priority, "is_lookahead_full": only.IsLookaheadFull, "tenants": tenants,
 	}, nil
 }

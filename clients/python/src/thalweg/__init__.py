@@ -7,10 +7,11 @@ from ._dead_records import DeadRecord, Redrive, RefusedLetter
 from ._delays import Cancellation, Rescheduling
 from ._delivery import Delivery
 from ._errors import Error, InvalidRecord, OffsetConflict, PermanentError, Reject, Retry, Snooze
+from ._filters import FilterStart
 from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptions, RunOptions, SendOptions
 from ._partitioner import partition_for_key
 from ._producer import Producer
-from ._queues import Queue, QueuePartition
+from ._queues import Queue, QueuePartition, QueueTenant
 from ._records import DelayedRecord, Job, Message, Position, Record, TopicPartition
 from ._schemas import Schema, SchemaReference
 from ._subscription import Health
@@ -27,6 +28,7 @@ __all__ = [
     "DelayedRecord",
     "Delivery",
     "Error",
+    "FilterStart",
     "Health",
     "InvalidRecord",
     "Job",
@@ -40,6 +42,7 @@ __all__ = [
     "ProducerOptions",
     "Queue",
     "QueuePartition",
+    "QueueTenant",
     "ReadOptions",
     "Record",
     "Redrive",

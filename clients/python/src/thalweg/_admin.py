@@ -8,7 +8,7 @@ from typing import Literal
 
 from google.protobuf.message import Message
 
-from ._connection import Connection, Response
+from ._connection import Connection
 from ._errors import Error, from_field
 from ._records import check_time
 from ._settings import Setting, to_set, to_unset
@@ -59,7 +59,9 @@ ResetTarget = Literal["earliest", "latest"] | int | datetime
 """Where a group goes on: at an end of each partition, at an offset, or at a time."""
 
 
-def _call(connection: Connection, method: str, request: Message, response: type[Response]) -> Response:
+def _call[Response: Message](
+    connection: Connection, method: str, request: Message, response: type[Response]
+) -> Response:
     """Makes a call. It waits only a moment for a topic that is unknown."""
     patience = now() + _NEW_TOPIC_SECONDS
 
@@ -153,12 +155,17 @@ def configure_topic(connection: Connection, name: str, configs: Mapping[str, Set
     _call(connection, "AdminService/AlterConfigs", request, admin_pb2.AlterConfigsResponse)
 
 
-def group_lag(connection: Connection, group: str) -> list[PartitionLag]:
-    """Describes the partitions of a group."""
+def describe_group(connection: Connection, group: str) -> group_pb2.GroupDescription:
+    """Describes a group."""
     request = group_pb2.DescribeGroupsRequest(group_ids=[group])
     result = _call(connection, "GroupService/DescribeGroups", request, group_pb2.DescribeGroupsResponse).groups[0]
     if result.HasField("error"):
         raise from_field(result.error)
+    return result.group
+
+
+def group_lag(connection: Connection, group: str) -> list[PartitionLag]:
+    """Describes the partitions of a group."""
     return [
         PartitionLag(
             one.topic,
@@ -167,7 +174,7 @@ def group_lag(connection: Connection, group: str) -> list[PartitionLag]:
             one.log_end_offset if one.HasField("log_end_offset") else None,
             one.lag if one.HasField("lag") else None,
         )
-        for one in result.group.partitions
+        for one in describe_group(connection, group).partitions
     ]
 
 
@@ -229,8 +236,7 @@ def _best_metadata(
 
     The first answer stands if none is better, because an outage of the controllers must not stop writes.
     """
-    method, response = "ClusterService/Metadata", cluster_pb2.MetadataResponse
-    for address, answer in connection.ask_others(method, request, response, _OTHER_BROKERS_SECONDS).items():
+    for address, answer in connection.ask_others(request, _OTHER_BROKERS_SECONDS).items():
         if (not answer.maybe_outdated, answer.version) > (not best.maybe_outdated, best.version):
             best = answer
             connection.move_to(address)

@@ -4,16 +4,15 @@ import atexit
 import math
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from datetime import datetime, timedelta
 from itertools import islice
 from operator import index
-from typing import Any, TypeVar, cast, overload
+from typing import Any, Self, Unpack, cast, overload
 
 from google.protobuf.message import Message
-from typing_extensions import Self, Unpack
 
-from . import _admin, _dead_records, _delays, _queues
+from . import _admin, _dead_records, _delays, _filters, _queues
 from ._admin import PartitionLag, ResetTarget, Topic
 from ._connection import Connection
 from ._consumer import Consumer
@@ -21,6 +20,8 @@ from ._dead_records import DeadRecord, Redrive
 from ._delays import Cancellation, Rescheduling
 from ._durations import Timeout
 from ._errors import Error, log
+from ._exit_status import fail_at_exit
+from ._filters import FilterStart
 from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptions
 from ._producer import Producer
 from ._queues import Queue
@@ -33,12 +34,9 @@ from ._stubs import StubChannel
 from ._subscription import Subscription
 from ._transaction import TransactionalProducer
 from ._waiting import deadline_in, now
+from ._weak_sets import snapshot
 from ._work_stream import WorkStream
 from ._worker import Worker
-
-Stub = TypeVar("Stub")
-Item = TypeVar("Item")
-Kind = TypeVar("Kind", bound=Message)
 
 
 class Client:
@@ -111,7 +109,7 @@ class Client:
         return cast("bytes | None", self._schemas.run(encoding(subject, value, schema)))
 
     @overload
-    def decode(self, record: Record, kind: type[Kind], *, key: bool = False) -> Kind | None: ...
+    def decode[Kind: Message](self, record: Record, kind: type[Kind], *, key: bool = False) -> Kind | None: ...
     @overload
     def decode(self, record: Record, *, key: bool = False) -> Any: ...
     def decode(self, record: Record, kind: type[Message] | None = None, *, key: bool = False) -> Any:
@@ -173,6 +171,24 @@ class Client:
         """Changes these settings of a queue, and creates the queue if necessary. None brings a default back."""
         _queues.configure_queue(self._connection, group, settings)
 
+    def set_queue_filter(self, group: str, filter: str | None) -> list[FilterStart]:
+        """Lets a queue skip the records that fail a filter, and creates the queue if necessary. None removes it.
+
+        Returns the offsets from which the filter applies. In other partitions, it applies to all records.
+        """
+        return _filters.set_queue_filter(self._connection, group, filter)
+
+    def set_group_filter(self, group: str, filter: str | None) -> list[FilterStart]:
+        """Lets a group without members skip the records that fail a filter. None removes it.
+
+        It creates the group if necessary. Returns the committed offsets, from which the filter applies.
+        """
+        return _filters.set_group_filter(self._connection, group, filter)
+
+    def group_filter(self, group: str) -> str | None:
+        """Returns the filter of a group, or None."""
+        return _filters.group_filter(self._connection, group)
+
     def describe_queue(self, group: str) -> Queue:
         """Returns the settings of a queue, and counts its workers and records."""
         return _queues.describe_queue(self._connection, group)
@@ -206,9 +222,9 @@ class Client:
         return _dead_records.discard(self._connection, group, topic, partition, offset)
 
     def redrive_dead_letters(self, group: str, topic: str | None = None, *, include_unknown: bool = False) -> Redrive:
-        """Writes the letters of jobs that are still dead to their topics again, where all groups read them.
+        """Writes the letters of jobs that are still dead to their topics again.
 
-        Other queues skip the copies, except in compacted topics.
+        Only this queue gets the copies. All other readers skip them.
         `include_unknown` adds the letters whose jobs the queue does not remember. Those jobs may be done already.
         """
         return _dead_records.redrive(self._connection, group, topic, include_unknown)
@@ -216,18 +232,25 @@ class Client:
     def reschedule_delayed(
         self, topic: str, delay_id: str, *, delay: timedelta | None = None, deliver_at: datetime | int | None = None
     ) -> Rescheduling:
-        """Atomically moves the delayed records with this id to a new time, after this client's earlier sends."""
+        """Atomically moves the delayed records with this id to a new time, after this client's earlier sends.
+
+        Raises RECORD_NOT_PENDING if no such record waits, or the delivery of one has begun.
+        """
         self._wait_for_sends(topic)
         return _delays.reschedule(self._connection, topic, delay_id, delay, deliver_at)
 
     def cancel_delayed(self, topic: str, ids: str | Iterable[str]) -> Cancellation:
-        """Cancels the delayed records that have this id, or one of these ids, after this client's earlier sends."""
+        """Cancels the delayed records that have this id, or one of these ids, after this client's earlier sends.
+
+        Raises RECORD_NOT_PENDING if an id has no waiting record, or the delivery of one has begun. The other records
+        are then cancelled.
+        """
         self._wait_for_sends(topic)
         return _delays.cancel(self._connection, topic, ids)
 
     def _wait_for_sends(self, topic: str) -> None:
         deadline = deadline_in(self._connection.timeout)
-        for sender in _items(self._senders) + [producer._sender for producer in _items(self._transactional)]:
+        for sender in snapshot(self._senders) + [producer._sender for producer in snapshot(self._transactional)]:
             sender.wait_for_topic(topic, deadline)
 
     def list_delayed(self, topic: str, *, delay_id: str | None = None, limit: int = 100) -> list[DelayedRecord]:
@@ -238,7 +261,7 @@ class Client:
         """Returns the number of records that wait, with those of open transactions."""
         return _delays.count(self._connection, topic)
 
-    def stub(self, kind: Callable[[Any], Stub]) -> Stub:
+    def stub[Stub](self, kind: Callable[[Any], Stub]) -> Stub:
         """Returns a generated stub, such as `AdminServiceStub`, that uses this client's connection and credentials.
 
         Its calls are not retried. Unary calls raise `Error`, and streams raise `grpc.RpcError`.
@@ -258,13 +281,13 @@ class Client:
             part.close(None if deadline == math.inf else max(deadline - now(), 0))
 
         _clients.discard(self)
-        consumers = _items(self._consumers)
+        consumers = snapshot(self._consumers)
         for consumer in consumers:
             consumer.stop()
-        producers = [Producer(sender, "") for sender in _items(self._senders)]
+        producers = [Producer(sender, "") for sender in snapshot(self._senders)]
         with ExitStack() as stack:
             stack.callback(self._connection.close)
-            for parts in (producers, _items(self._transactional), consumers):
+            for parts in (producers, snapshot(self._transactional), consumers):
                 for part in parts:
                     stack.callback(close, part)
 
@@ -278,18 +301,12 @@ class Client:
 _clients: weakref.WeakSet[Client] = weakref.WeakSet()
 
 
-def _items(shared: weakref.WeakSet[Item]) -> list[Item]:
-    """Copies a set that other threads may change."""
-    while True:
-        with suppress(RuntimeError):
-            return list(shared)
-
-
 @atexit.register
 def _close_all() -> None:
-    """Ends the clients that the program has not closed."""
-    for client in _items(_clients):
+    """Ends the clients that the program has not closed. A failure makes the exit status non-zero."""
+    for client in snapshot(_clients):
         try:
             client.close()
         except Error as error:
             log.error("closing a client at the end of the program: %s", error)
+            fail_at_exit()

@@ -1,19 +1,18 @@
 """Connections to brokers, credentials, and the retries of unary calls."""
 
 import os
-import queue
 import random
 import re
 import threading
+import time
 import weakref
-from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from os import PathLike
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import grpc
 from google.protobuf.message import Message
@@ -21,7 +20,6 @@ from google.protobuf.message import Message
 from ._durations import to_seconds
 from ._environment import (
     is_loopback,
-    note_closed_channel,
     note_inherited_channel,
     prepare_grpc,
     proxy_for,
@@ -29,23 +27,30 @@ from ._environment import (
     start_thread,
     uses_gevent,
 )
-from ._errors import Error, copy, from_ack, from_status, log
+from ._errors import Error, copy, from_status, log
 from ._failure_log import FailureLog
 from ._options import ClientOptions, check_names
 from ._tracing import server_attributes
-from ._waiting import Cancelled, after_fork, cancellation, clock, now, sleep_until, wait
-from .v1 import common_pb2, group_pb2, producer_pb2, queue_pb2
+from ._waiting import STEP, Cancelled, after_fork, cancellation, clock, now, sleep_until, wait
+from .v1 import cluster_pb2, group_pb2, queue_pb2
 
-Response = TypeVar("Response", bound=Message)
+Headers = tuple[tuple[str, str], ...]
 
 # The time limit for one attempt of a call, in seconds.
 _ATTEMPT_TIMEOUT = 20.0
 # A call that has failed for this many seconds logs a warning.
 _WARN_AFTER = 3.0
-# A part of the message with which a broker below version 0.11 refuses ROUTING_ANY_RECENT_BROKER.
-_UNKNOWN_ROUTING = "is not a valid routing"
 # With this header, a call in which some items fail has a response. So the library must check the error of each item.
 _ITEM_ERRORS = ("thalweg-item-errors", "in-response")
+# The seconds between two lookups of the brokers, their time limit, and the most brokers that one of them asks.
+_LOOKUP_INTERVAL = 5.0
+_LOOKUP_TIMEOUT = 2.0
+_LOOKUP_BROKERS = 8
+# No topic can have this name, so the answer has only the brokers.
+_ONLY_BROKERS = cluster_pb2.MetadataRequest(topics=["(none)"]).SerializeToString()
+_METADATA = "/thalweg.v1.ClusterService/Metadata"
+_ADDRESS = re.compile(r"[^/\s]+:\d+")
+_ADDRESS_FAULTS = ("CONNECTION_FAILED", "SHUTTING_DOWN")
 _CHANNEL_OPTIONS = [
     ("grpc.max_receive_message_length", 256 << 20),
     ("grpc.keepalive_time_ms", 10_000),
@@ -66,37 +71,45 @@ def backoff(failures: int) -> float:
 class Link(NamedTuple):
     """A channel to one address."""
 
+    address: str
     name: str
     """The address, and the proxy if there is one."""
     channel: grpc.Channel
-    methods: "dict[str, grpc.UnaryUnaryMultiCallable[bytes, bytes]]"
+    methods: dict[str, grpc.UnaryUnaryMultiCallable[bytes, bytes]]
     """The unary methods that were called. They are kept, because creating one is slow."""
 
 
 class Connection:
-    """Sends all calls to one address, and moves to the next address when that one fails."""
+    """Sends all calls to one address, and moves to the next address when that one fails.
+
+    A thread looks up the cluster's brokers. If no configured address answers, it moves to a broker that does.
+    """
 
     def __init__(self, addresses: str | Sequence[str] | None, options: ClientOptions) -> None:
         check_names(options, ClientOptions)
         if addresses is None:
             addresses = os.environ.get("THALWEG_BOOTSTRAP") or "127.0.0.1:9292"
         self._addresses = [one.strip() for one in (addresses.split(",") if isinstance(addresses, str) else addresses)]
-        if not self._addresses or not all(re.fullmatch(r"[^/\s]+:\d+", one) for one in self._addresses):
+        if not self._addresses or not all(map(_ADDRESS.fullmatch, self._addresses)):
             raise ValueError(f"each address must be HOST:PORT: {addresses!r}")
         self.server = server_attributes(self._addresses[0])
         """The attributes that name the cluster in spans."""
         self.timeout = to_seconds("timeout", options.get("timeout", timedelta(seconds=30)))
         self._credentials = _tls(options)
         self._token = _token(options)
-        if self._token and not self._credentials:
-            _check_plaintext(self._addresses, options)
+        self._needs_loopback = bool(self._token) and not self._credentials and not _allows_plaintext(options)
+        if self._needs_loopback:
+            _check_loopback(self._addresses)
+        self._addresses = list(dict.fromkeys(self._addresses))
+        self._address = self._addresses[0]
+        self._cluster_id = ""
+        self._last_answered = self._address
+        self._brokers: list[str] = []
         self._current: Link | None = None
-        self._is_closed = self._has_connected = self._has_older_broker = False
+        self._is_closed = self._has_connected = False
         self._has_green_locks = uses_gevent()
         self.last_failure: Error | None = None
         """The newest failure of any call."""
-        self.failed_senders: deque[object] = deque(maxlen=100)
-        """Keeps dropped producers alive, so that `Client.close` can raise their failures."""
         self.owner: object = None
         """Lives as long as anything uses the connection."""
         self._reset()
@@ -110,6 +123,7 @@ class Connection:
             # Closing it would disturb the parent.
             _inherited.append(self._current)
         self._current, self._lock, self.failures = None, threading.Lock(), FailureLog()
+        self._lookup_due: threading.Event | None = None
 
     def check_usable(self) -> None:
         """Fails after `close`, and if the client's locks would block all greenlets."""
@@ -127,7 +141,12 @@ class Connection:
                 prepare_grpc()
                 self._has_connected = True
                 clock.keep_ticking(self)
-                self._current = self._open(self._addresses[0])
+                self._current = self._open(self._address)
+            if not self._lookup_due:
+                self._lookup_due = threading.Event()
+                work = partial(_keep_looking_up, weakref.ref(self), self._lookup_due)
+                with suppress(RuntimeError):
+                    threading.Thread(target=work, name="thalweg-brokers", daemon=True).start()
             return self._current
 
     def _open(self, address: str) -> Link:
@@ -138,41 +157,95 @@ class Connection:
             if self._credentials
             else grpc.insecure_channel(f"dns:///{address}", options)
         )
-        return Link(f"{address} through the proxy {proxy}" if proxy else address, channel, {})
+        return Link(address, f"{address} through the proxy {proxy}" if proxy else address, channel, {})
 
     def ask_others(
-        self, method: str, request: Message, response: type[Response], timeout: float
-    ) -> dict[str, Response]:
-        """Makes a unary call at all addresses but the current one. Returns the answers within `timeout`, by address."""
-        answers: dict[str, Response] = {}
+        self, request: cluster_pb2.MetadataRequest, timeout: float
+    ) -> dict[str, cluster_pb2.MetadataResponse]:
+        """Asks the other addresses for metadata. Returns the answers within `timeout`, by address."""
+        # Behind a load balancer, the brokers' own addresses may be closed.
+        addresses = self._addresses if self._address in self._addresses else self._candidates()
+        others = [one for one in addresses if one != self._address]
+        return self._ask(others, request.SerializeToString(), self.metadata, timeout)
+
+    def _ask(
+        self, addresses: list[str], request: bytes, headers: Callable[[], Headers], timeout: float
+    ) -> dict[str, cluster_pb2.MetadataResponse]:
+        answers: dict[str, cluster_pb2.MetadataResponse] = {}
         ended: list[str] = []
 
         def ask(address: str) -> None:
             try:
                 with suppress(grpc.RpcError, Error), running_calls(), self._open(address).channel as channel:
-                    call: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(f"/thalweg.v1.{method}")
-                    answer = call(request.SerializeToString(), timeout=timeout, metadata=self.metadata())
-                    answers[address] = response.FromString(answer)
+                    answers[address] = _metadata(channel, request, headers(), timeout)
             finally:
                 ended.append(address)
 
-        with self._lock:
-            others = self._addresses[1:]
-        started = sum(start_thread("lookup", partial(ask, address)) for address in others)
+        started = sum(start_thread("lookup", partial(ask, address)) for address in addresses)
         sleep_until(lambda: len(ended) == started, now() + timeout)
-        return answers.copy()
+        return {address: answers[address] for address in addresses if address in answers}
+
+    def _candidates(self) -> list[str]:
+        """Returns the current address, the configured ones, and those of some brokers."""
+        brokers = self._brokers
+        some = random.sample(brokers, min(len(brokers), _LOOKUP_BROKERS))
+        return list(dict.fromkeys([self._address, *self._addresses, self._last_answered, *some]))
+
+    def _look_up_brokers(self) -> None:
+        """Renews the list of brokers. Moves to another address if the current one does not lead to the cluster."""
+
+        def headers() -> Headers:
+            return _ITEM_ERRORS, *self._authorization()
+
+        link, sent = self.link(), headers()
+        try:
+            with running_calls():
+                answer = _metadata(link.channel, _ONLY_BROKERS, sent, _LOOKUP_TIMEOUT)
+            if self._cluster_id in ("", answer.cluster_id):
+                return self._learn(link.address, answer)
+        except grpc.RpcError as status:
+            if from_status(status, link.name).code not in _ADDRESS_FAULTS:
+                return
+            with self._lock:
+                # In its backoff, the channel would fail the application's next call even if the broker is back.
+                if self._current is link:
+                    self._current = None
+        if self._is_closed or not self._cluster_id:
+            return
+        answers = self._ask(self._candidates(), _ONLY_BROKERS, headers, _LOOKUP_TIMEOUT)
+        ids = {address: answer.cluster_id for address, answer in answers.items()}
+        own = [one for one in ids if ids[one] == self._cluster_id]
+        # The cluster was replaced if its last address and a configured one lead to the same new cluster.
+        new = [one for one in ids if one in self._addresses and ids[one] == ids.get(self._last_answered)]
+        if address := next(iter(own or new), None):
+            if not own:
+                log.warning("%s now belongs to the new cluster %s; continuing there", address, ids[address])
+            self._learn(address, answers[address])
+            self.move_to(address)
+
+    def _learn(self, address: str, answer: cluster_pb2.MetadataResponse) -> None:
+        self._last_answered = address
+        if answer.cluster_id != self._cluster_id or (answer.brokers and not answer.maybe_outdated):
+            brokers = [one.endpoint for one in answer.brokers if _ADDRESS.fullmatch(one.endpoint)]
+            self._brokers = [one for one in brokers if not self._needs_loopback or is_loopback(one)]
+            self._cluster_id = answer.cluster_id
 
     def move_to(self, address: str) -> None:
         """Sends further calls to this address. The old channel is closed when its last call has ended."""
         with self._lock:
-            if at := self._addresses.index(address):
-                self._current, self._addresses = None, self._addresses[at:] + self._addresses[:at]
+            if address != self._address:
+                self._current, self._address = None, address
 
-    def metadata(self) -> tuple[tuple[str, str], ...]:
+    def metadata(self) -> Headers:
         """Returns the headers of a call of the library."""
-        return _ITEM_ERRORS, *self.authorization()
+        return _ITEM_ERRORS, *self.identity()
 
-    def authorization(self) -> tuple[tuple[str, str], ...]:
+    def identity(self) -> Headers:
+        """Returns the headers of every call. A broker of another cluster refuses them."""
+        cluster = [("thalweg-cluster-id", self._cluster_id)] if self._cluster_id else []
+        return *cluster, *self._authorization()
+
+    def _authorization(self) -> Headers:
         """Returns the header with the token, if there is one."""
         if not self._token:
             return ()
@@ -190,14 +263,16 @@ class Connection:
         error = from_status(status, link.name)
         self.last_failure = copy(error)
         with self._lock:
-            if error.code in ("CONNECTION_FAILED", "SHUTTING_DOWN") and self._current is link:
-                # A failed channel is not used again: with older versions of gRPC, it may never reconnect. It is
-                # closed when its last call has ended.
+            if error.code in _ADDRESS_FAULTS and self._current is link:
+                # A failed channel is not used again. It is closed when its last call has ended.
                 self._current = None
-                self._addresses.append(self._addresses.pop(0))
+                if self._address in self._addresses:
+                    self._address = self._addresses[(self._addresses.index(self._address) + 1) % len(self._addresses)]
+                if self._lookup_due:
+                    self._lookup_due.set()
         return error
 
-    def call(
+    def call[Response: Message](
         self,
         method: str,
         request: Message,
@@ -210,43 +285,13 @@ class Connection:
         The request must be safe to repeat. `on_retry` gets each failure that is retried, and may raise it.
         """
         deadline = now() + self.timeout if deadline is None else deadline
-        attempt = partial(self._attempt, method, request.SerializeToString(), deadline)
-        return response.FromString(self._retry(method, attempt, deadline, on_retry))
-
-    def checked_produce(
-        self, request: producer_pb2.ProduceRequest, has_ids: bool, deadline: float, on_retry: Callable[[Error], None]
-    ) -> producer_pb2.ProduceResponse:
-        """Writes with a delay, a condition or message ids, and retries like `call`.
-
-        A broker below version 0.11 may not know these options, so the request is one that it refuses. From then on,
-        each write asks its broker first.
-        """
-        method = "ProducerService/Produce"
-
-        def attempt() -> bytes:
-            if not self._has_older_broker:
-                request.routing = common_pb2.ROUTING_ANY_RECENT_BROKER
-                try:
-                    return self._attempt(method, request.SerializeToString(), deadline)
-                except Error as error:
-                    if error.code != "INVALID_REQUEST" or _UNKNOWN_ROUTING not in error.message:
-                        raise
-                    self._has_older_broker = True
-            request.routing = common_pb2.ROUTING_UNSPECIFIED
-            payload = producer_pb2.ProduceStreamRequest(produce=request).SerializeToString()
-            return self._attempt_on_stream("ProducerService/ProduceStream", payload, has_ids, deadline)
-
-        return producer_pb2.ProduceResponse.FromString(self._retry(method, attempt, deadline, on_retry))
-
-    def _retry(
-        self, method: str, attempt: Callable[[], bytes], deadline: float, on_retry: Callable[[Error], None] | None
-    ) -> bytes:
+        payload = request.SerializeToString()
         began = now()
         failures, maybe_written, has_warned = 0, False, False
         cause: Error | None = None
         while True:
             try:
-                return attempt()
+                return response.FromString(self._attempt(method, payload, deadline))
             except Error as error:
                 # An attempt that only ran out of time tells less than the one before.
                 cause = cause if cause and error.retriable and now() >= deadline - 0.01 else copy(error)
@@ -288,46 +333,6 @@ class Connection:
             self.check_usable()
             raise
 
-    def _attempt_on_stream(self, method: str, payload: bytes, has_ids: bool, deadline: float) -> bytes:
-        """Writes on a new stream, if its broker knows the options of the write. An old broker would ignore them.
-
-        An earlier call cannot find that out, because a proxy may send each call to another broker.
-        """
-        link, metadata, is_sent = self.link(), self.metadata(), False
-        requests: queue.Queue[bytes | None] = queue.Queue()
-        try:
-            with running_calls():
-                decode, timeout = producer_pb2.ProduceStreamResponse.FromString, min(deadline - now(), _ATTEMPT_TIMEOUT)
-                call: Any = link.channel.stream_stream(f"/thalweg.v1.{method}", None, decode)
-                events = call(iter(requests.get, None), timeout=timeout, metadata=metadata)
-                opened = next(events).opened
-                if is_sent := opened.accepts_message_ids if has_ids else opened.accepts_delays_and_conditions:
-                    requests.put(payload)
-                requests.put(None)
-                ack: producer_pb2.ProduceStreamAck | None = next(events).ack if is_sent else None
-                # A stream that is not read to its end is reset, and servers limit the rate of resets.
-                with suppress(grpc.RpcError):
-                    next(events, None)
-        except grpc.RpcError as status:
-            error = self.failed(link, status)
-            error.maybe_written = is_sent
-            raise error from None
-        except StopIteration:
-            raise Error("CONNECTION_FAILED", f"{link.name}: the stream has ended", True, is_sent) from None
-        except ValueError:
-            # Another thread has closed the channel.
-            self.check_usable()
-            raise
-        finally:
-            requests.put(None)
-        if ack is None and has_ids:
-            raise Error("UNSUPPORTED", f"{link.name}: message ids need a broker of version 0.11")
-        if ack is None:
-            raise Error("UNSUPPORTED", f"{link.name}: delays and expected offsets need a broker of version 0.10")
-        if ack.HasField("error"):
-            raise from_ack(ack.error)
-        return ack.response.SerializeToString()
-
     def subscribe(self, requests: Iterator[group_pb2.SubscribeRequest]) -> tuple[Link, Any]:
         """Opens a Subscribe stream. Returns its link, and gRPC's iterator of events, which has `cancel`."""
         link = self.link()
@@ -346,10 +351,10 @@ class Connection:
         """Closes the connection. Later calls fail."""
         with self._lock:
             self._is_closed = True
+            if self._lookup_due:
+                self._lookup_due.set()
             if self._current:
                 self._current.channel.close()
-        if self._has_connected:
-            note_closed_channel()
         clock.users.discard(self)
         self.failures.flush()
 
@@ -364,6 +369,23 @@ def _reset_all() -> None:
 
 
 after_fork(_reset_all)
+
+
+def _keep_looking_up(reference: weakref.ref[Connection], due: threading.Event) -> None:
+    """Looks up the brokers regularly and after a failure, until the connection is closed or unused."""
+    while (connection := reference()) and not connection._is_closed:
+        # gRPC raises ValueError if the channel is closed.
+        with suppress(Error, ValueError):
+            connection._look_up_brokers()
+        del connection
+        time.sleep(STEP)
+        due.wait(_LOOKUP_INTERVAL)
+        due.clear()
+
+
+def _metadata(channel: grpc.Channel, request: bytes, headers: Headers, timeout: float) -> cluster_pb2.MetadataResponse:
+    call: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(_METADATA)
+    return cluster_pb2.MetadataResponse.FromString(call(request, timeout=timeout, metadata=headers))
 
 
 def _read(path: str | PathLike[str]) -> str:
@@ -392,11 +414,13 @@ def _tls(options: ClientOptions) -> grpc.ChannelCredentials | None:
     return grpc.ssl_channel_credentials(ca, key, certificate) if ca or key or options.get("tls") else None
 
 
-def _check_plaintext(addresses: Sequence[str], options: ClientOptions) -> None:
-    """Refuses to send a token over a network without TLS, unless the application allows that."""
-    by_variable = os.environ.get("THALWEG_ALLOW_PLAINTEXT_CREDENTIALS") == "true"
-    remote = next((one for one in addresses if not is_loopback(one)), None)
-    if remote and not options.get("allow_plaintext_credentials", by_variable):
+def _allows_plaintext(options: ClientOptions) -> bool:
+    return options.get("allow_plaintext_credentials", os.environ.get("THALWEG_ALLOW_PLAINTEXT_CREDENTIALS") == "true")
+
+
+def _check_loopback(addresses: Sequence[str]) -> None:
+    """Refuses to send a token over a network without TLS."""
+    if remote := next((one for one in addresses if not is_loopback(one)), None):
         raise ValueError(
             f"without TLS, everyone on the network to {remote} could read the token; set tls=True or tls_ca_file, "
             "or accept that with allow_plaintext_credentials=True or THALWEG_ALLOW_PLAINTEXT_CREDENTIALS=true"

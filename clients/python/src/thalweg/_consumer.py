@@ -5,8 +5,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from datetime import timedelta
 from functools import partial
-
-from typing_extensions import Self, Unpack
+from typing import Self, Unpack
 
 from ._connection import Connection
 from ._durations import Timeout
@@ -137,7 +136,7 @@ class Consumer:
 
         Each transaction commits the sent records together with the offsets of their input. After an aborted
         transaction, the handler gets that input again. If the handler raises an exception, the transaction is
-        aborted and the consumer raises HANDLER_FAILED.
+        aborted and the consumer raises HANDLER_FAILED. After a retriable `Error` other than UNKNOWN_TOPIC, it goes on.
 
         Of two processes with the same ids, one goes on. With an `instance_id`, the later one raises FENCED_INSTANCE.
         Otherwise the earlier one raises PRODUCER_FENCED.

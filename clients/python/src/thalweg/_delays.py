@@ -9,13 +9,13 @@ from typing import NamedTuple
 from ._admin import _call
 from ._connection import Connection
 from ._durations import to_milliseconds, to_seconds
-from ._errors import Error
+from ._errors import Error, from_field
 from ._options import SendOptions
 from ._records import DelayedRecord, decode_delayed, encode_id
 from .v1 import common_pb2, delay_pb2
 
 # A record that is delayed again may still have these.
-HEADERS = ("thalweg-delay", "thalweg-deliver-at", "thalweg-delay-id")
+HEADERS = ("thalweg-delay", "thalweg-deliver-at", "thalweg-delay-id", "thalweg-delay-replace")
 _MAX_DELAY_MS = 366 * 86_400_000
 _YEAR_2001_MS = 978_307_200_000
 # The most ids of a request, and the most records of a page.
@@ -28,16 +28,16 @@ class Cancellation(NamedTuple):
     cancelled: int
     """The number of records that never appear in the topic."""
     too_late: int
-    """The number of records whose delivery has begun. Records that are already delivered do not count."""
+    """The number of records whose delivery has begun. From version 0.12 on, a broker fails the call instead."""
 
 
 class Rescheduling(NamedTuple):
-    """The result of `Client.reschedule_delayed`. Both numbers are 0 if no record with the id waits."""
+    """The result of `Client.reschedule_delayed`."""
 
     rescheduled: int
     """The number of records that have the new time."""
     too_late: int
-    """The number of records whose delivery has begun."""
+    """The number of records whose delivery has begun. From version 0.12 on, a broker fails the call instead."""
 
 
 def _delay_ms(delay: timedelta) -> int:
@@ -57,12 +57,12 @@ def _time_ms(at: datetime | int) -> int:
     return math.ceil(ms)
 
 
-def headers(options: SendOptions) -> list[common_pb2.Header]:
+def headers(options: SendOptions, has_key: bool) -> list[common_pb2.Header]:
     """Checks the options of a delay, and returns them as headers. The list is empty for an ordinary record."""
     delay, at, delay_id = options.get("delay"), options.get("deliver_at"), options.get("delay_id")
     if delay is None and at is None:
-        if delay_id:
-            raise Error("INVALID_REQUEST", "delay_id needs delay or deliver_at")
+        if delay_id or options.get("replace"):
+            raise Error("INVALID_REQUEST", f"{'delay_id' if delay_id else 'replace'} needs delay or deliver_at")
         return []
     if sum(one is not None for one in (delay, at, options.get("expected_offset"))) > 1:
         raise Error("INVALID_REQUEST", "give only one of delay, deliver_at and expected_offset")
@@ -73,6 +73,10 @@ def headers(options: SendOptions) -> list[common_pb2.Header]:
         found.append(common_pb2.Header(key="thalweg-delay", value=b"%d" % _delay_ms(delay)))
     if delay_id:
         found.append(common_pb2.Header(key="thalweg-delay-id", value=encode_id("delay_id", delay_id)))
+    if options.get("replace"):
+        if not has_key or not (delay_id or options.get("message_id")):
+            raise Error("INVALID_REQUEST", "replace needs a key, and delay_id or message_id")
+        found.append(common_pb2.Header(key="thalweg-delay-replace", value=b"true"))
     return found
 
 
@@ -80,10 +84,16 @@ def cancel(connection: Connection, topic: str, ids: str | Iterable[str]) -> Canc
     """Cancels the records with these ids."""
     ids = [ids] if isinstance(ids, str) else list(ids)
     cancelled = too_late = 0
+    failure = None
     for start in range(0, len(ids), _PAGE):
         request = delay_pb2.CancelDelayedRecordsRequest(topic=topic, ids=ids[start : start + _PAGE])
         answer = _call(connection, "DelayService/CancelDelayedRecords", request, delay_pb2.CancelDelayedRecordsResponse)
-        cancelled, too_late = cancelled + answer.cancelled, too_late + answer.too_late
+        cancelled += answer.cancelled
+        too_late += answer.too_late
+        if answer.HasField("error") and not failure:
+            failure = from_field(answer.error)
+    if failure:
+        raise failure
     return Cancellation(cancelled, too_late)
 
 
@@ -101,6 +111,8 @@ def reschedule(
     )
     response = delay_pb2.RescheduleDelayedRecordsResponse
     answer = _call(connection, "DelayService/RescheduleDelayedRecords", request, response)
+    if answer.HasField("error"):
+        raise from_field(answer.error)
     return Rescheduling(answer.rescheduled, answer.too_late)
 
 

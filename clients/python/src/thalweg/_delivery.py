@@ -44,7 +44,7 @@ def position(partition: int, outcome: int | Position) -> Position:
 class Batch:
     """Records of one partition that are written together. The sender's lock guards it."""
 
-    sender: "Sender"
+    sender: Sender
     # None once it is being written. A Delivery keeps its batch, but not the records.
     request: producer_pb2.ProduceRequest | None
     topic: str
@@ -100,7 +100,7 @@ class Delivery:
         """Returns whether the record is acknowledged or has failed."""
         return self._batch.outcomes is not None
 
-    def add_done_callback(self, callback: Callable[["Delivery"], object]) -> None:
+    def add_done_callback(self, callback: Callable[[Delivery], object]) -> None:
         """Calls the function with this delivery when it is done. It must not wait: the producer's thread runs it."""
         self._listen(lambda: callback(self))
 

@@ -6,23 +6,13 @@ import os
 import signal
 import sys
 import threading
-import time
 from collections.abc import Callable
 from contextlib import suppress
-from pathlib import Path
 from urllib.parse import urlsplit
-
-import grpc
 
 from ._errors import Error
 
-# Older versions of gRPC can crash the parent or hang the child if both use it.
-_SURVIVES_FORK = (1, 82)
 _has_inherited_grpc = False
-# Those versions also hang in a fork while their threads end, which they do shortly after the last channel is closed.
-_GRPC_THREADS = ("grpc_", "event_engine", "lifeguard", "default-execut", "resolver-execut")
-_GRPC_ENDS_WITHIN = 5.0
-_grpc_ends_by = 0.0
 
 
 class _RunningCalls:
@@ -42,8 +32,6 @@ class _RunningCalls:
         with self._changed:
             self._forks += 1
             self._changed.wait_for(lambda: not self._calls, 1)
-        while time.monotonic() < _grpc_ends_by and _has_grpc_threads():
-            time.sleep(0.01)
 
     def _resume(self) -> None:
         with self._changed:
@@ -85,17 +73,18 @@ def start_thread(name: str, work: Callable[[], object]) -> bool:
     return True
 
 
+def is_multiprocessing_child() -> bool:
+    """Whether multiprocessing has started this process."""
+    multiprocessing = sys.modules.get("multiprocessing")
+    return bool(multiprocessing and multiprocessing.parent_process())
+
+
 def before_termination(last_step: Callable[[], object]) -> None:
-    """In a child of multiprocessing without a handler for SIGTERM, runs the step before that signal ends the process.
+    """In a process without a handler for SIGTERM, runs the step before that signal ends the process.
 
     The end of `with Pool()` sends it to workers that have only just returned their results.
     """
-    multiprocessing = sys.modules.get("multiprocessing")
-    if (
-        not multiprocessing
-        or not multiprocessing.parent_process()
-        or signal.getsignal(signal.SIGTERM) != signal.SIG_DFL
-    ):
+    if signal.getsignal(signal.SIGTERM) != signal.SIG_DFL:
         return
 
     def terminate(*_: object) -> None:
@@ -116,26 +105,6 @@ def note_inherited_channel() -> None:
     _has_inherited_grpc = True
 
 
-def note_closed_channel() -> None:
-    """Lets a fork in the next seconds wait for the end of gRPC's threads, if this version of gRPC needs that."""
-    global _grpc_ends_by
-    if not _survives_fork():
-        _grpc_ends_by = time.monotonic() + _GRPC_ENDS_WITHIN
-
-
-def _has_grpc_threads() -> bool:
-    """Whether gRPC has threads. Only Linux tells."""
-    try:
-        return any(name.read_text().startswith(_GRPC_THREADS) for name in Path("/proc/self/task").glob("*/comm"))
-    except OSError:
-        # A thread has just ended.
-        return True
-
-
-def _survives_fork() -> bool:
-    return tuple(map(int, grpc.__version__.split(".")[:2])) >= _SURVIVES_FORK
-
-
 def prepare_grpc() -> None:
     """Call it before each new channel. Fails where gRPC would crash or hang."""
     if _has_inherited_grpc and (cause := _why_not_after_fork()):
@@ -150,10 +119,6 @@ def prepare_grpc() -> None:
 def _why_not_after_fork() -> str | None:
     if uses_gevent():
         return "gRPC cannot go on under gevent then. Start gunicorn without --preload"
-    if not _survives_fork():
-        return (
-            f"grpcio {grpc.__version__} cannot go on then. Install grpcio {'.'.join(map(str, _SURVIVES_FORK))} or newer"
-        )
     if os.environ.get("GRPC_ENABLE_FORK_SUPPORT", "1").lower() in ("0", "false"):
         return "gRPC cannot go on then. Unset GRPC_ENABLE_FORK_SUPPORT"
     return None

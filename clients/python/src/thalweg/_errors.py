@@ -1,8 +1,6 @@
 """The error type and the logger."""
 
-import builtins
 import logging
-import sys
 from datetime import timedelta
 
 import grpc
@@ -11,9 +9,6 @@ from ._durations import to_seconds
 from .v1 import common_pb2
 
 log = logging.getLogger("thalweg")
-
-# With these retriable codes, the broker has written nothing.
-_NOT_WRITTEN = {"UNKNOWN_TOPIC", "UNKNOWN_PARTITION", "LEADER_NOT_AVAILABLE", "NOT_ENOUGH_REPLICAS", "THROTTLED"}
 
 
 class Error(Exception):
@@ -95,6 +90,9 @@ def from_status(status: grpc.RpcError, address: str) -> Error:
         conflict = OffsetConflict("OFFSET_CONFLICT", status.details() or "")
         conflict.end_offset, conflict.may_fit_later = int(end_offset), trailers.get("thalweg-may-fit-later") == "true"
         return conflict
+    if "thalweg-other-cluster" in trailers:
+        text = f"{address} belongs to another cluster; if yours was replaced, restart the client"
+        return Error("CONNECTION_FAILED", text, retriable=True)
     if code := trailers.get("thalweg-error-code"):
         retriable, maybe_written = (
             trailers.get(f"thalweg-{name}") == "true" for name in ("retriable", "maybe-written")
@@ -114,16 +112,9 @@ def from_field(error: common_pb2.Error) -> Error:
     return Error(name, error.message, error.retriable)
 
 
-def from_ack(field: common_pb2.Error) -> Error:
-    """Converts the refusal of a write on a stream. Unlike a status, it does not tell whether the write may count."""
-    error = from_field(field)
-    error.maybe_written = error.retriable and error.code not in _NOT_WRITTEN and not field.HasField("not_leader")
-    return error
-
-
 def ungrouped(cause: BaseException) -> BaseException:
     """Returns the first exception of a group, as a `TaskGroup` raises it, if all of them have the same type."""
-    if sys.version_info >= (3, 11) and isinstance(cause, builtins.BaseExceptionGroup):
+    if isinstance(cause, BaseExceptionGroup):
         first, *others = map(ungrouped, cause.exceptions)
         if all(type(other) is type(first) for other in others):
             return first

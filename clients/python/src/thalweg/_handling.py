@@ -12,6 +12,7 @@ from ._options import RunOptions, check_names
 from ._records import Headers, Record
 from ._sender import Sender
 from ._subscription import Subscription
+from ._transaction import is_transient
 from ._waiting import Cancelled, now, sleep
 
 # The most records of one transaction.
@@ -37,8 +38,8 @@ def handler_failed(records: Sequence[Record], cause: BaseException) -> Error:
 
 
 def transform_failed(record: Record, cause: Exception) -> Error:
-    """Returns the error of a transaction whose handler has failed. An outage during a `send` is retried."""
-    if isinstance(cause, Error) and cause.code == "CONNECTION_FAILED":
+    """Returns the error of a transaction whose handler has failed. A transient error, as of a `send`, is retried."""
+    if isinstance(cause, Error) and is_transient(cause):
         return copy(cause)
     return handler_failed([record], cause)
 

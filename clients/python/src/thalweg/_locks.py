@@ -9,7 +9,7 @@ from ._errors import from_field, log
 from ._records import Job, decode_jobs
 from .v1 import queue_pb2
 from .v1.common_pb2 import ERROR_CODE_LOCK_LOST
-from .v1.queue_pb2 import OUTCOME_RELEASE, OUTCOME_RENEW, OUTCOME_RETURN, OUTCOME_SNOOZE, Settlement, WorkRequest
+from .v1.queue_pb2 import OUTCOME_RENEW, OUTCOME_RETURN, Settlement, WorkRequest
 
 _SETTLEMENTS_PER_REQUEST = 1_000
 # A handler that still runs so many seconds after its timeout is stuck. Its job must not block the worker for ever.
@@ -74,25 +74,25 @@ class Locks:
                 for delivery in event.delivered.deliveries:
                     locks = _locks_of(delivery, now)
                     self._credit -= len(locks)
-                    locks = [lock for lock in locks if not self._adopt(lock)]
+                    locks = [lock for lock in locks if not self._adopt(lock, now)]
                     self._held.update(locks)
                     self._waiting.extend(locks)
             case "settled":
                 self._settled(event.settled, now)
 
-    def _adopt(self, new: Lock) -> bool:
-        """Gives the lock of a redelivered job to its handler, if that still runs. Returns whether it does."""
+    def _adopt(self, new: Lock, now: float) -> bool:
+        """Gives the lock of a redelivered job to its handler, if that still runs in time. Returns whether it does."""
         if new.job.delivery_count == 1:
             return False
         for lock in self.running:
-            if _identity(lock.job) == _identity(new.job) and lock.job.delivery_count < new.job.delivery_count:
+            is_same = _identity(lock.job) == _identity(new.job)
+            if is_same and lock.job.delivery_count < new.job.delivery_count and now < lock.timeout_at:
                 lock.id, lock.renew_interval, lock.renew_at = new.id, new.renew_interval, new.renew_at
                 return True
         return False
 
     def _settled(self, answer: queue_pb2.WorkSettled, now: float) -> None:
-        sent = self._unanswered.get(answer.settle_id, [])
-        if answer.HasField("error") and not answer.error.retriable and not any(map(_is_snooze, sent)):
+        if answer.HasField("error") and not answer.error.retriable:
             raise from_field(answer.error)
         errors = {failure.index: failure.error for failure in answer.failures}
         for index, (lock, settlement) in enumerate(self._unanswered.pop(answer.settle_id, ())):
@@ -101,11 +101,6 @@ class Locks:
                 lock.renew_at = now + lock.renew_interval
             elif error.retriable:
                 self._repeat(lock, settlement)
-            elif settlement.outcome == OUTCOME_SNOOZE and error.code != ERROR_CODE_LOCK_LOST:
-                text = "queue %s: cannot snooze %s, so its delivery counts: %s"
-                log.warning(text, self._group, place(lock.job), from_field(error))
-                settlement.outcome = OUTCOME_RELEASE
-                self._add(lock, settlement)
             elif self._is_needed(lock, settlement):
                 verb = "renew" if settlement.outcome == OUTCOME_RENEW else "settle"
                 write = log.info if lock.is_repeated else log.warning
@@ -186,9 +181,6 @@ class Locks:
         self._credit += credit
         pending: list[_Pending] = []
         while self._unsent and len(pending) < _SETTLEMENTS_PER_REQUEST:
-            # A broker that does not know snoozes refuses their whole message.
-            if pending and _is_snooze(pending[0]) != _is_snooze(self._unsent[0]):
-                break
             if self._is_needed(*(one := self._unsent.popleft())):
                 pending.append(one)
         if not pending:
@@ -201,10 +193,6 @@ class Locks:
         """Returns the number of jobs whose outcome the server has not confirmed."""
         lists = (self._unsent, self._failed, *self._unanswered.values())
         return sum(one.outcome != OUTCOME_RENEW for pending in lists for _, one in pending)
-
-
-def _is_snooze(pending: _Pending) -> bool:
-    return pending[1].outcome == OUTCOME_SNOOZE
 
 
 def _identity(job: Job) -> tuple[int, int, str, int]:

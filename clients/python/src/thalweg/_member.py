@@ -42,6 +42,8 @@ class PartitionState:
     committed: int = -1
     # The offset and the leader epoch that the application has asked to commit.
     marked: tuple[int, int] = (-1, -1)
+    # The offset of the application's last record or seek, until it has asked to commit that. Otherwise -1.
+    last_unmarked: int = -1
     chunks: deque[_Chunk] = field(default_factory=deque)
     queued_bytes: int = 0
     queued_records: int = 0
@@ -49,7 +51,7 @@ class PartitionState:
     last_seek: int = 0
     # The number of callbacks that must run before the next record.
     notices: int = 0
-    job: "Job | None" = None
+    job: Job | None = None
     # Increases when earlier jobs must no longer move `done`.
     generation: int = 0
     is_reading: bool = False
@@ -80,7 +82,7 @@ class Job:
     worker: object
     first_seen: float | None = None
     # The jobs of the other partitions of a batch or a callback. `records` has their records too.
-    others: Sequence["Job"] = ()
+    others: Sequence[Job] = ()
     # The application's callback, if the job is a notice of assigned or revoked partitions.
     notice: Callable[[], object] | None = None
 
@@ -194,6 +196,8 @@ class Member:
             partition.done, partition.leader_epoch = assigned.offset, -1
         if not partition.is_resumed or partition.marked[0] < assigned.offset:
             partition.marked = assigned.offset, -1
+        if not seeks_again and (not partition.is_resumed or partition.last_unmarked < assigned.offset):
+            partition.last_unmarked = -1
         partition.topic_id, partition.committed, partition.last_seek = assigned.topic_id, assigned.offset, 0
         partition.is_reading, partition.is_owned, partition.is_sought = True, True, seeks_again
         self._reading += 1
@@ -268,6 +272,7 @@ class Member:
         if partition.job:
             partition.before_seek = partition.before_seek or (partition.done, partition.leader_epoch)
         partition.generation += 1
+        partition.last_unmarked = offset
         partition.done, partition.leader_epoch, partition.is_sought, partition.is_resumed = offset, -1, True, False
         if partition.is_reading:
             partition.chunks.clear()
@@ -293,8 +298,14 @@ class Member:
         self._grant()
 
     def _receive(self, data: consumer_pb2.PartitionData) -> None:
+        partition = self._partitions.get((data.topic, data.partition))
+        if partition and not (partition.is_reading and data.tag >= partition.last_seek):
+            partition = None
         if data.HasField("error"):
-            log.warning("cannot read %s-%d; retrying: %s", data.topic, data.partition, from_field(data.error))
+            error = from_field(data.error)
+            if partition and error.code == "OFFSET_OUT_OF_RANGE":
+                raise _failed_seek(partition)
+            log.warning("cannot read %s-%d; retrying: %s", data.topic, data.partition, error)
             return
         records = decode(data)
         size = _RECORD_CREDIT * len(records)
@@ -303,13 +314,10 @@ class Member:
             for name, value in record.headers:
                 size += len(name.encode()) + len(value or b"")
         self._credit -= size
-        partition = self._partitions.get((data.topic, data.partition))
-        if partition and partition.is_reading and data.tag >= partition.last_seek:
+        if partition:
             if records and partition.is_sought and not partition.is_resumed and records[0].offset < partition.done:
-                # The broker has begun again at the first record. Neither that nor the seek may be committed.
-                text = f"the seek to {partition.done} is after the end of {_names([partition])}"
-                partition.done, partition.leader_epoch = partition.marked = partition.committed, -1
-                raise Error("OFFSET_OUT_OF_RANGE", text)
+                # A broker of version 0.11 has begun again at the first record.
+                raise _failed_seek(partition)
             epoch = data.last_leader_epoch if data.HasField("last_leader_epoch") else -1
             # An event without records costs no credit, but it takes memory.
             partition.chunks.append(_Chunk(records, data.next_offset, epoch, max(size, _RECORD_CREDIT)))
@@ -373,6 +381,8 @@ class Member:
         records = chunk.records[chunk.index : chunk.index + limit]
         chunk.index += len(records)
         partition.queued_records -= len(records)
+        if records:
+            partition.last_unmarked = records[-1].offset
         if chunk.index < len(chunk.records):
             return records, records[-1].offset + 1
         partition.chunks.popleft()
@@ -419,6 +429,7 @@ class Member:
         for other in job.others:
             self.finish(other)
         _advance(job)
+        _mark_skipped(job.partition)
         job.partition.job = job.partition.before_seek = None
         self._schedule(job.partition)
 
@@ -434,6 +445,7 @@ class Member:
             for one in self._partitions.values():
                 if one.is_owned:
                     one.marked, one.before_seek = (one.done, one.leader_epoch), None
+                    one.last_unmarked = -1
                 elif one.done > self._to_commit(one)[0]:
                     gone[_names([one])] = None
                     one.done, one.leader_epoch = one.marked
@@ -451,8 +463,12 @@ class Member:
             if after > partition.done:
                 # The record is from before a seek or a revocation.
                 gone[_names([partition])] = None
-            elif after > partition.marked[0] or partition.is_sought:
+                continue
+            if after > partition.marked[0] or partition.is_sought:
                 partition.marked = after, partition.leader_epoch if after == partition.done else -1
+            if record.offset >= partition.last_unmarked:
+                partition.last_unmarked = -1
+            _mark_skipped(partition)
         if gone:
             log.warning("some records of %s are not committed, and will be read again", " ".join(gone))
         return not gone
@@ -510,9 +526,22 @@ def _advance(job: Job) -> None:
         partition.done, partition.leader_epoch = job.next_offset, job.leader_epoch
 
 
+def _mark_skipped(partition: PartitionState) -> None:
+    """Lets the next commit include the offsets that the broker has skipped, if no record before them is unmarked."""
+    if partition.is_owned and partition.last_unmarked < 0 and partition.done > partition.marked[0]:
+        partition.marked = partition.done, partition.leader_epoch
+
+
 def _disown(partitions: Iterable[PartitionState]) -> None:
     for partition in partitions:
         partition.is_owned = partition.is_sought = False
+
+
+def _failed_seek(partition: PartitionState) -> Error:
+    """Takes back a seek beyond the end, so that it is not committed. Returns the error that ends the consumer."""
+    text = f"the seek to {partition.done} is after the end of {_names([partition])}"
+    partition.done, partition.leader_epoch = partition.marked = partition.committed, -1
+    return Error("OFFSET_OUT_OF_RANGE", text)
 
 
 def _names(partitions: Iterable[PartitionState]) -> str:

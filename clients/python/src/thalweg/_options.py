@@ -50,6 +50,8 @@ class SendOptions(TypedDict, total=False):
     """When the record appears in the topic. A number counts milliseconds since the Unix epoch."""
     delay_id: str | None
     """The id for `Client.cancel_delayed`, of at most 249 bytes. Records may share it. Default: a new id."""
+    replace: bool
+    """Whether the delayed record replaces the waiting records that have its key and its id. Not in a transaction."""
     expected_offset: int | None
     """Where the partition must end: the offset after its last record. Otherwise the record fails with `OffsetConflict`.
     It needs a key, a partition, or a topic with one partition."""
@@ -74,7 +76,7 @@ class ConsumerOptions(TypedDict, total=False):
     instance_id: str
     """Makes the member static: it keeps its partitions through a restart within the session timeout."""
     auto_commit: bool
-    """Whether finished records are committed. If false, only `Consumer.commit` commits. Default true."""
+    """Whether finished records are committed. If false, only `Consumer.commit` commits them. Default true."""
     on_assigned: Callable[[list[TopicPartition]], object]
     """Gets the member's new partitions, before their first record. It may call `Consumer.seek`."""
     on_revoked: Callable[[list[TopicPartition]], object]
@@ -108,6 +110,8 @@ class ReadOptions(TypedDict, total=False):
     It first waits for the transactions that are open then, and raises WAIT_TIMED_OUT after the client's `timeout`."""
     read_uncommitted: bool
     """Whether to get the records of open and aborted transactions too. Default false."""
+    filter: str
+    """The broker skips the records that fail this filter, such as "key=order-7". Default: none."""
 
 
 def check_names(options: object, known: type) -> None:

@@ -1,8 +1,7 @@
 """The producer of one topic."""
 
 from collections.abc import Iterable
-
-from typing_extensions import Self, Unpack
+from typing import Self, Unpack
 
 from ._delivery import Delivery
 from ._durations import Timeout
@@ -35,7 +34,7 @@ class Producer:
 
         That number is looked up at the first call, and for a key or a message id if it is older than 2 s.
         Records with the same key go to the same partition. Without `timestamp_ms`, the broker sets the time.
-        `SendOptions` describes `delay`, `deliver_at`, `delay_id`, `expected_offset` and `message_id`.
+        `SendOptions` describes `delay`, `deliver_at`, `delay_id`, `replace`, `expected_offset` and `message_id`.
         """
         return self._sender.send(self._topic, value, key, headers, partition, timestamp_ms, options)
 

@@ -27,6 +27,7 @@ class Reader:
         if not isinstance(self._start, int | datetime) and self._start not in ("earliest", "latest"):
             raise ValueError(f'start must be "earliest", "latest", an offset or a datetime, not {self._start!r}')
         self._isolation = isolation(options.get("read_uncommitted", False))
+        self._filter = options.get("filter", "")
         known = _admin.metadata(connection, topic)
         self._topic_id = bytes.fromhex(known.topic_id)
         partitions = options.get("partitions", range(len(known.partitions)))
@@ -40,12 +41,13 @@ class Reader:
         self._failing_since: dict[int, float] = {}
 
     def _stable_ends(self, partitions: Iterable[int]) -> dict[int, int]:
-        """Returns the ends of all acknowledged records, once no open transaction hides records before them."""
-        ends = self._offsets(partitions, OFFSET_SPEC_LATEST, uncommitted=True)
+        """Returns the ends of all acknowledged records, once they are replicated and no open transaction hides them."""
+        ends = self._offsets(partitions, OFFSET_SPEC_LATEST, acknowledged=True)
         deadline = now() + self._connection.timeout
         while held := [index for index, end in self._offsets(ends, OFFSET_SPEC_LATEST).items() if end < ends[index]]:
             if now() > deadline:
-                text = f"an open transaction hides records of {self._topic}-{held[0]}; end it, or read again later"
+                cause = "an open transaction hides them, or they are not replicated yet"
+                text = f"records of {self._topic}-{held[0]} cannot be read: {cause}; read again later"
                 raise Error("WAIT_TIMED_OUT", text, True)
             sleep(_RETRY_PAUSE)
         return ends
@@ -67,9 +69,9 @@ class Reader:
         return latest
 
     def _offsets(
-        self, partitions: Iterable[int], spec: consumer_pb2.OffsetSpec, time_ms: int = 0, uncommitted: bool = False
+        self, partitions: Iterable[int], spec: consumer_pb2.OffsetSpec, time_ms: int = 0, acknowledged: bool = False
     ) -> dict[int, int]:
-        request = consumer_pb2.ListOffsetsRequest(isolation_level=isolation(True) if uncommitted else self._isolation)
+        request = consumer_pb2.ListOffsetsRequest(isolation_level=isolation(True) if acknowledged else self._isolation)
         for index in partitions:
             request.partitions.add(
                 topic=self._topic, topic_id=self._topic_id, partition=index, spec=spec, timestamp_ms=time_ms
@@ -78,6 +80,8 @@ class Reader:
         while True:
             answer = self._connection.call("ConsumerService/ListOffsets", request, consumer_pb2.ListOffsetsResponse)
             error = next((from_field(result.error) for result in answer.results if result.HasField("error")), None)
+            if not error and acknowledged:
+                return {one.partition: max(one.offset, one.acknowledged_end_offset) for one in answer.results}
             if not error:
                 return {result.partition: result.offset for result in answer.results}
             if not error.retriable or now() > deadline:
@@ -91,7 +95,9 @@ class Reader:
         positions = [one for one in self._positions.values() if ends is None or one.offset < ends[one.partition]]
         if not positions:
             return None
-        request = consumer_pb2.FetchRequest(partitions=positions, max_wait_ms=1000, isolation_level=self._isolation)
+        request = consumer_pb2.FetchRequest(
+            partitions=positions, max_wait_ms=1000, isolation_level=self._isolation, filter=self._filter
+        )
         try:
             answer = self._connection.call("ConsumerService/Fetch", request, consumer_pb2.FetchResponse)
         except Error as error:
@@ -99,6 +105,8 @@ class Reader:
                 raise
             self._recover(positions[0], error)
             return []
+        if self._filter and not answer.is_filtered:
+            raise Error("UNSUPPORTED", "the broker is too old to filter a read; upgrade it")
         records: list[Record] = []
         for data in answer.partitions:
             position = self._positions[data.partition]

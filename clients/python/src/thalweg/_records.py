@@ -6,10 +6,10 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from opentelemetry import trace
-from opentelemetry.context import Context
-from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
+from opentelemetry.context import Context, get_current
 
 from ._errors import Error
+from ._propagation import extract, missing_headers
 from .v1 import common_pb2, consumer_pb2, delay_pb2, queue_pb2
 
 Data = bytes | str | None
@@ -20,7 +20,6 @@ Headers = Mapping[str, Data] | Iterable[tuple[str, Data]]
 _MAX_ID_BYTES = 249
 # Milliseconds before March 1973 can only be meant as seconds, and those after the year 9999 as a smaller unit.
 _FIRST_TIME_MS, _LAST_TIME_MS = 100_000_000_000, 253_402_300_799_999
-_PROPAGATOR = TraceContextTextMapPropagator()
 
 
 class Message(NamedTuple):
@@ -83,7 +82,7 @@ class Record:
 
     def trace_context(self) -> Context:
         """Returns the OpenTelemetry context in which the record was sent. Handlers continue it, or link to it."""
-        return _PROPAGATOR.extract({name: value.decode("latin-1") for name, value in self.headers if value})
+        return extract(self.headers, Context())
 
 
 @dataclass(slots=True)
@@ -160,29 +159,25 @@ def check_time(name: str, time_ms: int) -> int:
 
 
 def encode_headers(headers: Headers, span: trace.Span | None) -> list[common_pb2.Header]:
-    """Converts headers. Unless they have a trace context, adds that of the span, or else the current one."""
+    """Converts headers. Adds those of the current OpenTelemetry context, with the span, unless they are there."""
     encoded = []
     if headers:
         pairs = headers.items() if isinstance(headers, Mapping) else headers
         encoded = [common_pb2.Header(key=name, value=to_bytes(value)) for name, value in pairs]
-    current = span or trace.get_current_span()
-    if current is trace.INVALID_SPAN:
+    context = trace.set_span_in_context(span) if span else get_current()
+    if not context:
         return encoded
-    if all(header.key != "traceparent" for header in encoded):
-        carrier: dict[str, str] = {}
-        _PROPAGATOR.inject(carrier, trace.set_span_in_context(current))
-        encoded += [common_pb2.Header(key=name, value=value.encode()) for name, value in carrier.items()]
-    elif span:
+    if span and encoded:
         _link(span, encoded)
-    return encoded
+    added = missing_headers(context, {header.key for header in encoded})
+    return encoded + [common_pb2.Header(key=name, value=value.encode()) for name, value in added.items()]
 
 
 def _link(span: trace.Span, headers: list[common_pb2.Header]) -> None:
     """Links the span of a send to the context that its record already has."""
-    context = _PROPAGATOR.extract({header.key: header.value.decode("latin-1") for header in headers})
+    context = extract(((header.key, header.value) for header in headers), Context())
     creator = trace.get_current_span(context).get_span_context()
-    # OpenTelemetry has this method from version 1.23 on.
-    if creator.is_valid and hasattr(span, "add_link"):
+    if creator.is_valid:
         span.add_link(creator)
 
 

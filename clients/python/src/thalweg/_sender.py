@@ -24,12 +24,14 @@ from . import _admin, _delays, _tracing
 from ._connection import Connection
 from ._delivery import Batch, Delivery, Outcomes, outcomes_of, position
 from ._durations import to_seconds
-from ._environment import before_termination, has_program_ended, start_thread
+from ._environment import before_termination, has_program_ended, is_multiprocessing_child, start_thread
 from ._errors import Error, OffsetConflict, copy, log
+from ._exit_status import check_at_child_exit
 from ._options import ProducerOptions, SendOptions, check_names
 from ._partitioner import partition_for_key
 from ._records import Data, Headers, Message, Position, check_time, encode, encode_headers, encode_id, to_bytes
 from ._waiting import STEP, Cancelled, Line, after_fork, holding, now, sleep_until, wait
+from ._weak_sets import snapshot
 from .v1 import common_pb2, producer_pb2
 
 Identity = tuple[int, int]
@@ -48,6 +50,7 @@ _HEADER_OVERHEAD = 16
 _LAST_SECONDS = 3.0
 _MAX_THREADS = 32
 _MAX_FAILED_BATCHES = 1_000
+_MAX_FAILED_SENDERS = 100
 # A number of partitions routes keys only for so many seconds after its request. Adding partitions waits as long.
 _COUNT_LEASE = 2.0
 # The seconds between two lookups for records without a key.
@@ -219,7 +222,7 @@ class Sender:
             others: Sequence[common_pb2.Record] = ()
             if options:
                 check_names(options, SendOptions)
-                if added := _delays.headers(options):
+                if added := _delays.headers(options, key is not None):
                     encoded = [one for one in encoded if one.key not in _delays.HEADERS] + added
                 if (given_id := options.get("message_id")) is not None:
                     encoded.append(common_pb2.Header(key=_MESSAGE_ID, value=encode_id("message_id", given_id)))
@@ -338,7 +341,9 @@ class Sender:
             self._scheduled += 1
             self._due.put((batch.created, next(self._numbers), waiting))
             if self._threads < min(self._scheduled, _MAX_THREADS):
-                before_termination(_write_last_records)
+                if is_multiprocessing_child():
+                    before_termination(_write_last_records)
+                    check_at_child_exit(_has_unseen_loss)
                 self._threads += start_thread("producer", self._work)
         return batch
 
@@ -408,16 +413,16 @@ class Sender:
                 batch.unseen = {index: outcome for index, outcome in enumerate(outcomes) if isinstance(outcome, Error)}
             if batch.unseen and len(self._failed) < _MAX_FAILED_BATCHES:
                 self._failed[batch] = None
+                if not self._transactional_id and len(_failed_senders) < _MAX_FAILED_SENDERS:
+                    _failed_senders.add(self)
             listeners, batch.listeners, batch.outcomes = batch.listeners, {}, outcomes
             awaited = set(listeners.values())
             unawaited = [error for index, error in batch.unseen.items() if index not in awaited]
             self._used_bytes -= batch.size
             self._room.notify_all()
-        if unawaited and not self._transactional_id:
-            self._connection.failed_senders.append(self)
-            # A conflict is a usual answer, and the caller may ask for it later. Otherwise `flush` raises it.
-            if not isinstance(unawaited[-1], OffsetConflict):
-                self._connection.failures.add(len(unawaited), batch.topic, unawaited[-1])
+        # A conflict is a usual answer, and the caller may ask for it later. Otherwise `flush` raises it.
+        if unawaited and not self._transactional_id and not isinstance(unawaited[-1], OffsetConflict):
+            self._connection.failures.add(len(unawaited), batch.topic, unawaited[-1])
         while batch.spans:
             index, span = batch.spans.popitem()
             outcome = outcomes[index]
@@ -480,12 +485,12 @@ class Sender:
             waiting.sequence, waiting.is_in_doubt = 0, False
         request.producer.producer_id, request.producer.producer_epoch = waiting.identity
         request.producer.sequence = waiting.sequence
+        if request.HasField("delay") or request.HasField("expected_offset") or batch.has_message_ids:
+            # A broker that would ignore these options refuses this routing.
+            request.routing = common_pb2.ROUTING_ANY_RECENT_BROKER
         try:
-            if request.HasField("delay") or request.HasField("expected_offset") or batch.has_message_ids:
-                answer = self._connection.checked_produce(request, batch.has_message_ids, deadline, on_retry)
-            else:
-                method, response = "ProducerService/Produce", producer_pb2.ProduceResponse
-                answer = self._connection.call(method, request, response, deadline, on_retry)
+            method = "ProducerService/Produce"
+            answer = self._connection.call(method, request, producer_pb2.ProduceResponse, deadline, on_retry)
             offsets = outcomes_of(answer, batch.partition, count)
         except Error as error:
             if error.code != "DUPLICATE_SEQUENCE":
@@ -552,7 +557,14 @@ class Sender:
             if not self._transactional_id:
                 batch.unseen.pop(index, None)
             if not batch.unseen:
-                self._failed.pop(batch, None)
+                self._drop_reported([batch])
+
+    def _drop_reported(self, batches: list[Batch]) -> None:
+        """Takes batches off the list of failed ones. It needs the lock."""
+        for batch in batches:
+            self._failed.pop(batch, None)
+        if not self._failed:
+            _failed_senders.discard(self)
 
     def wait_for_topic(self, topic: str, deadline: float) -> None:
         """Waits until the earlier records of a topic are written or have failed. `flush` still reports failures."""
@@ -577,8 +589,7 @@ class Sender:
         if not all(wait(batch.done.wait, deadline) for batch in batches):
             return self.timed_out("WAIT_TIMED_OUT", "some records have no acknowledgement yet", True)
         with self.lock:
-            for batch in batches:
-                self._failed.pop(batch, None)
+            self._drop_reported(batches)
             return next((error for batch in batches for error in batch.unseen.values()), None)
 
     def flush(self, deadline: float) -> Error | None:
@@ -596,9 +607,12 @@ class Sender:
         finally:
             self._is_closed = True
             self.give_up(self.timed_out("CLOSED", "the producer was closed before the acknowledgement"))
+            _failed_senders.discard(self)
 
 
 _senders: weakref.WeakSet[Sender] = weakref.WeakSet()
+# Keeps dropped producers and their clients alive, so that `Client.close` can raise their failures.
+_failed_senders: set[Sender] = set()
 
 
 def _write_last_records() -> None:
@@ -616,7 +630,20 @@ def _write_last_records() -> None:
         sender._connection.failures.flush()
 
 
+def _has_unseen_loss() -> bool:
+    """Waits for the buffers of the open producers. Logs the failures that the program has not seen.
+
+    It does not close the clients, because a forked child shares their consumers and transactions with its parent.
+    """
+    senders = [sender for sender in snapshot(_senders) if not sender._transactional_id and not sender._is_closed]
+    errors = [error for sender in senders if (error := sender.close(math.inf))]
+    for error in errors:
+        log.error("closing a producer at the end of the process: %s", error)
+    return bool(errors)
+
+
 def _reset_all() -> None:
+    _failed_senders.clear()
     for sender in _senders:
         sender._reset()
 

@@ -14,7 +14,7 @@ class StubChannel:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
-    def _method(self, kind: str, *args: Any, **kwargs: Any) -> "_Method":
+    def _method(self, kind: str, *args: Any, **kwargs: Any) -> _Method:
         return _Method(self._connection, kind, args, kwargs)
 
     unary_unary = partialmethod(_method, "unary_unary")
@@ -36,7 +36,7 @@ class _Method:
         if timeout is None and self._kind == "unary_unary":
             timeout = connection.timeout
         try:
-            return getattr(method, how)(request, timeout, (*(metadata or ()), *connection.authorization()), **more)
+            return getattr(method, how)(request, timeout, (*(metadata or ()), *connection.identity()), **more)
         except grpc.RpcError as status:
             raise connection.failed(link, status) from status
 

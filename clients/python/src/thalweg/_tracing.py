@@ -4,10 +4,11 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 
-from opentelemetry import trace
+from opentelemetry import context, trace
 from opentelemetry.trace import Span, SpanKind, Status, StatusCode
 
 from ._errors import Error, Snooze, ungrouped
+from ._propagation import extract
 from ._records import Job, Position, Record
 
 Attributes = dict[str, str | int]
@@ -77,13 +78,22 @@ def note_result(span: Span | None, result: object) -> None:
 def traced(records: Sequence[Record], group: str, server: Attributes) -> AbstractContextManager[Span | None]:
     """Returns the block for a call of a handler. Its span links to the senders of the records.
 
-    It also continues the trace of a single record, unless that record has waited long.
+    It has the context of a single record, such as its baggage. It continues its trace too, unless it has waited long.
     """
     if _is_on():
         return _process(records, group, server)
-    if len(records) > 1 or not records[0].headers or not records[0].header("traceparent"):
+    if len(records) > 1 or not records[0].headers:
         return _UNTRACED
-    return trace.use_span(trace.get_current_span(records[0].trace_context()), record_exception=False)
+    return _attached(extract(records[0].headers, context.get_current()))
+
+
+@contextmanager
+def _attached(current: context.Context) -> Iterator[None]:
+    token = context.attach(current)
+    try:
+        yield
+    finally:
+        context.detach(token)
 
 
 def _has_waited_long(record: Record) -> bool:
@@ -99,9 +109,11 @@ def _process(records: Sequence[Record], group: str, server: Attributes) -> Itera
     attributes = _attributes("process", first.topic) | server | {"messaging.consumer.group.name": group}
     senders = (trace.get_current_span(one.trace_context()).get_span_context() for one in records[:_MAX_LINKS])
     links = [trace.Link(sender) for sender in senders if sender.is_valid]
-    name, parent = f"process {first.topic}", None
+    name = f"process {first.topic}"
+    sent = parent = context.get_current()
     if len(records) == 1:
-        parent = first.trace_context() if links and not _has_waited_long(first) else None
+        sent = extract(first.headers, sent)
+        parent = parent if _has_waited_long(first) else sent
         attributes["messaging.destination.partition.id"] = str(first.partition)
         attributes["thalweg.offset"] = first.offset
         if isinstance(first, Job):
@@ -112,7 +124,7 @@ def _process(records: Sequence[Record], group: str, server: Attributes) -> Itera
             name = "process"
             del attributes["messaging.destination.name"]
     span = _tracer.start_span(name, parent, SpanKind.CONSUMER, attributes, links)
-    with trace.use_span(span, end_on_exit=True, record_exception=False, set_status_on_exception=False):
+    with _attached(sent), trace.use_span(span, end_on_exit=True, record_exception=False, set_status_on_exception=False):
         try:
             yield span
         except BaseException as failure:

@@ -6,8 +6,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from datetime import timedelta
-
-from typing_extensions import Self, Unpack
+from typing import Self, Unpack
 
 from ._connection import Connection
 from ._delivery import Delivery
@@ -39,6 +38,11 @@ _TRY_AGAIN = {
     "STALE_MEMBER_EPOCH",
     "FENCED_MEMBER_EPOCH",
 }
+
+
+def is_transient(cause: BaseException) -> bool:
+    """Whether a new transaction may succeed after this failure. A missing topic would fail each further one too."""
+    return isinstance(cause, Error) and cause.retriable and cause.code != "UNKNOWN_TOPIC"
 
 
 class Transaction:
@@ -96,11 +100,10 @@ class Transaction:
             self._sending.pop()
 
     def _note(self, cause: BaseException) -> None:
-        """Remembers the first failure of a `send`. A missing topic would fail each further transaction too."""
+        """Remembers the first failure of a `send`."""
         if not self._failure:
-            retriable = isinstance(cause, Error) and cause.retriable and cause.code != "UNKNOWN_TOPIC"
             text = f"a send has failed: {type(cause).__name__}: {cause}"
-            self._failure = Error("TRANSACTION_ABORTED", text, retriable)
+            self._failure = Error("TRANSACTION_ABORTED", text, is_transient(cause))
             self._failure.__cause__ = cause
 
     def _check_complete(self) -> None:

@@ -10,12 +10,9 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
 from contextvars import ContextVar, copy_context
-from typing import TypeVar
 
 from ._durations import Timeout, timeout_seconds
 from ._errors import Error
-
-Result = TypeVar("Result")
 
 STEP = 0.1
 """The seconds after which a wait notices that it is cancelled."""
@@ -167,7 +164,9 @@ class Line:
         """The running call, and the waiting ones."""
         self._lock = threading.Lock()
 
-    def submit(self, call: Callable[[], Result], is_cancelled: Callable[[], object] | None = None) -> Future[Result]:
+    def submit[Result](
+        self, call: Callable[[], Result], is_cancelled: Callable[[], object] | None = None
+    ) -> Future[Result]:
         """Adds a call, which runs in the caller's context."""
         future: Future[Result] = Future()
         context = copy_context()

@@ -5,8 +5,7 @@ import signal
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-
-from typing_extensions import Self
+from typing import Self
 
 from ._durations import Timeout
 from ._handling import IS_ASYNCHRONOUS, check_finished, check_handler
@@ -33,7 +32,7 @@ class Worker:
         With `Snooze`, the delivery does not count. SystemExit is a failure too, and also ends the worker.
 
         A thread cannot be interrupted, so a long handler should use `Job.timeout` or `Job.raise_if_cancelled`. If it
-        runs on after the timeout, a new thread takes the next jobs.
+        runs on after the timeout, a new thread takes the next jobs, and this job's next delivery.
 
         Ctrl-C stops the worker, and raises KeyboardInterrupt when the running jobs are finished. A second Ctrl-C
         interrupts the caller's thread.

@@ -13,10 +13,9 @@ from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext, suppress
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Any, ParamSpec, TypeVar, cast, overload
+from typing import Any, Self, Unpack, cast, overload
 
 from google.protobuf.message import Message
-from typing_extensions import Self, Unpack
 
 from . import _client, _consumer, _delivery, _producer, _records, _sender, _transaction, _worker
 from ._admin import PartitionLag, ResetTarget, Topic
@@ -24,6 +23,7 @@ from ._dead_records import DeadRecord, Redrive
 from ._delays import Cancellation, Rescheduling
 from ._durations import Timeout, timeout_seconds
 from ._errors import Error
+from ._filters import FilterStart
 from ._handling import (
     TRANSACTION_RECORDS,
     TRANSACTION_SECONDS,
@@ -49,9 +49,6 @@ from ._waiting import STEP, Line, deadline_in, now
 
 __all__ = ["Client", "Consumer", "Delivery", "Producer", "Transaction", "TransactionalProducer", "Worker"]
 
-Arguments = ParamSpec("Arguments")
-Result = TypeVar("Result")
-Kind = TypeVar("Kind", bound=Message)
 BatchHandler = Callable[[list[Record]], Awaitable[object]]
 
 # A task that never has to wait lets other tasks run after this many records.
@@ -615,7 +612,7 @@ class Client:
         return cast("bytes | None", await self._convert(encoding(subject, value, schema)))
 
     @overload
-    async def decode(self, record: Record, kind: type[Kind], *, key: bool = False) -> Kind | None: ...
+    async def decode[Kind: Message](self, record: Record, kind: type[Kind], *, key: bool = False) -> Kind | None: ...
     @overload
     async def decode(self, record: Record, *, key: bool = False) -> Any: ...
     async def decode(self, record: Record, kind: type[Message] | None = None, *, key: bool = False) -> Any:
@@ -696,6 +693,24 @@ class Client:
         """Changes these settings of a queue, and creates the queue if necessary. None brings a default back."""
         await _in_thread(self._client.configure_queue, group, settings)
 
+    async def set_queue_filter(self, group: str, filter: str | None) -> list[FilterStart]:
+        """Lets a queue skip the records that fail a filter, and creates the queue if necessary. None removes it.
+
+        Returns the offsets from which the filter applies. In other partitions, it applies to all records.
+        """
+        return await _in_thread(self._client.set_queue_filter, group, filter)
+
+    async def set_group_filter(self, group: str, filter: str | None) -> list[FilterStart]:
+        """Lets a group without members skip the records that fail a filter. None removes it.
+
+        It creates the group if necessary. Returns the committed offsets, from which the filter applies.
+        """
+        return await _in_thread(self._client.set_group_filter, group, filter)
+
+    async def group_filter(self, group: str) -> str | None:
+        """Returns the filter of a group, or None."""
+        return await _in_thread(self._client.group_filter, group)
+
     async def describe_queue(self, group: str) -> Queue:
         """Returns the settings of a queue, and counts its workers and records."""
         return await _in_thread(self._client.describe_queue, group)
@@ -731,9 +746,9 @@ class Client:
     async def redrive_dead_letters(
         self, group: str, topic: str | None = None, *, include_unknown: bool = False
     ) -> Redrive:
-        """Writes the letters of jobs that are still dead to their topics again, where all groups read them.
+        """Writes the letters of jobs that are still dead to their topics again.
 
-        Other queues skip the copies, except in compacted topics.
+        Only this queue gets the copies. All other readers skip them.
         `include_unknown` adds the letters whose jobs the queue does not remember. Those jobs may be done already.
         """
         return await _in_thread(self._client.redrive_dead_letters, group, topic, include_unknown=include_unknown)
@@ -756,7 +771,7 @@ class Client:
         """Returns the number of records that wait, with those of open transactions."""
         return await _in_thread(self._client.count_delayed, topic)
 
-    def stub(self, kind: Callable[[Any], Result]) -> Result:
+    def stub[Stub](self, kind: Callable[[Any], Stub]) -> Stub:
         """Returns a generated stub; see `thalweg.Client.stub`. Its calls block, so use `asyncio.to_thread`."""
         return self._client.stub(kind)
 
@@ -783,7 +798,9 @@ def _in_this_loop(callback: Callable[[], object]) -> Callable[[], None]:
     return schedule
 
 
-async def _in_line(line: Line, call: Callable[[], Result], undo: Callable[[Result], object] | None = None) -> Result:
+async def _in_line[Result](
+    line: Line, call: Callable[[], Result], undo: Callable[[Result], object] | None = None
+) -> Result:
     """Runs a blocking call. If the task is cancelled, the call's waits end, and `undo` gets a late result."""
     cancelled = threading.Event()
     future = line.submit(call, cancelled.is_set)
@@ -800,7 +817,9 @@ async def _in_line(line: Line, call: Callable[[], Result], undo: Callable[[Resul
         raise
 
 
-async def _in_thread(call: Callable[Arguments, Result], *args: Arguments.args, **kwargs: Arguments.kwargs) -> Result:
+async def _in_thread[**Arguments, Result](
+    call: Callable[Arguments, Result], *args: Arguments.args, **kwargs: Arguments.kwargs
+) -> Result:
     """Runs a blocking call in a new thread. Calls that wait long would exhaust the event loop's small pool."""
     return await _in_line(Line(), partial(call, *args, **kwargs))
 

@@ -17,8 +17,7 @@ import tempfile
 import weakref
 from collections.abc import Mapping
 from os import PathLike
-
-from typing_extensions import Self
+from typing import Self
 
 from ._records import Data, Headers, Record, to_bytes
 
@@ -31,7 +30,7 @@ class DevServer:
     address: str
     """The address for `thalweg.Client`."""
 
-    def __init__(self, child: "subprocess.Popen[str]", folder: str) -> None:
+    def __init__(self, child: subprocess.Popen[str], folder: str) -> None:
         self._stop = weakref.finalize(self, _stop, child, folder, os.getpid())
 
     def stop(self) -> None:
@@ -45,7 +44,7 @@ class DevServer:
         self.stop()
 
 
-def _stop(child: "subprocess.Popen[str]", folder: str, owner: int) -> None:
+def _stop(child: subprocess.Popen[str], folder: str, owner: int) -> None:
     if os.getpid() == owner:
         with child:
             child.kill()

@@ -45,7 +45,7 @@ func main() {
 	}
 	request := &pluginpb.CodeGeneratorRequest{
 		FileToGenerate: names,
-		Parameter:      proto.String(strings.Join(options, ",")),
+		Parameter:      new(strings.Join(options, ",")),
 	}
 	seen := map[string]bool{}
 	for _, file := range files {

@@ -2,7 +2,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -73,7 +74,7 @@ class AccessRule(_message.Message):
     resource_type: ResourceType
     pattern_type: PatternType
     resource_name: str
-    def __init__(self, principal: _Optional[str] = ..., deny: bool = ..., operation: _Optional[_Union[AccessOperation, str]] = ..., resource_type: _Optional[_Union[ResourceType, str]] = ..., pattern_type: _Optional[_Union[PatternType, str]] = ..., resource_name: _Optional[str] = ...) -> None: ...
+    def __init__(self, principal: _Optional[str] = ..., deny: _Optional[bool] = ..., operation: _Optional[_Union[AccessOperation, str]] = ..., resource_type: _Optional[_Union[ResourceType, str]] = ..., pattern_type: _Optional[_Union[PatternType, str]] = ..., resource_name: _Optional[str] = ...) -> None: ...
 
 class CreateTokenRequest(_message.Message):
     __slots__ = ("principal", "label", "lifetime_ms")
@@ -107,7 +108,7 @@ class TokenDescription(_message.Message):
     created_at_ms: int
     expires_at_ms: int
     is_login: bool
-    def __init__(self, id: _Optional[str] = ..., principal: _Optional[str] = ..., label: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., is_login: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., principal: _Optional[str] = ..., label: _Optional[str] = ..., created_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., is_login: _Optional[bool] = ...) -> None: ...
 
 class ListTokensRequest(_message.Message):
     __slots__ = ("principal",)
@@ -139,7 +140,7 @@ class CreateUserRequest(_message.Message):
     principal: str
     password: str
     scram: bool
-    def __init__(self, principal: _Optional[str] = ..., password: _Optional[str] = ..., scram: bool = ...) -> None: ...
+    def __init__(self, principal: _Optional[str] = ..., password: _Optional[str] = ..., scram: _Optional[bool] = ...) -> None: ...
 
 class CreateUserResponse(_message.Message):
     __slots__ = ()
@@ -183,7 +184,7 @@ class SetPasswordRequest(_message.Message):
     principal: str
     password: str
     scram: bool
-    def __init__(self, principal: _Optional[str] = ..., password: _Optional[str] = ..., scram: bool = ...) -> None: ...
+    def __init__(self, principal: _Optional[str] = ..., password: _Optional[str] = ..., scram: _Optional[bool] = ...) -> None: ...
 
 class SetPasswordResponse(_message.Message):
     __slots__ = ()
@@ -327,7 +328,7 @@ class CheckAccessRequest(_message.Message):
     resource_name: str
     enforce: bool
     managed_principals: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, principal: _Optional[str] = ..., operation: _Optional[_Union[AccessOperation, str]] = ..., resource_type: _Optional[_Union[ResourceType, str]] = ..., resource_name: _Optional[str] = ..., enforce: bool = ..., managed_principals: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, principal: _Optional[str] = ..., operation: _Optional[_Union[AccessOperation, str]] = ..., resource_type: _Optional[_Union[ResourceType, str]] = ..., resource_name: _Optional[str] = ..., enforce: _Optional[bool] = ..., managed_principals: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class CheckAccessResponse(_message.Message):
     __slots__ = ("allowed", "rule", "is_super_user", "reason", "is_enforced")
@@ -341,7 +342,7 @@ class CheckAccessResponse(_message.Message):
     is_super_user: bool
     reason: str
     is_enforced: bool
-    def __init__(self, allowed: bool = ..., rule: _Optional[_Union[AccessRule, _Mapping]] = ..., is_super_user: bool = ..., reason: _Optional[str] = ..., is_enforced: bool = ...) -> None: ...
+    def __init__(self, allowed: _Optional[bool] = ..., rule: _Optional[_Union[AccessRule, _Mapping]] = ..., is_super_user: _Optional[bool] = ..., reason: _Optional[str] = ..., is_enforced: _Optional[bool] = ...) -> None: ...
 
 class DescribeCallerRequest(_message.Message):
     __slots__ = ()
@@ -357,4 +358,4 @@ class DescribeCallerResponse(_message.Message):
     roles: _containers.RepeatedScalarFieldContainer[str]
     is_super_user: bool
     expires_in_ms: int
-    def __init__(self, principal: _Optional[str] = ..., roles: _Optional[_Iterable[str]] = ..., is_super_user: bool = ..., expires_in_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, principal: _Optional[str] = ..., roles: _Optional[_Iterable[str]] = ..., is_super_user: _Optional[bool] = ..., expires_in_ms: _Optional[int] = ...) -> None: ...

@@ -3,9 +3,41 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
+
+class BalancerState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    BALANCER_STATE_UNSPECIFIED: _ClassVar[BalancerState]
+    BALANCER_STATE_IDLE: _ClassVar[BalancerState]
+    BALANCER_STATE_MOVING: _ClassVar[BalancerState]
+    BALANCER_STATE_STALLED: _ClassVar[BalancerState]
+    BALANCER_STATE_PAUSED: _ClassVar[BalancerState]
+
+class MoveReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    MOVE_REASON_UNSPECIFIED: _ClassVar[MoveReason]
+    MOVE_REASON_MANUAL: _ClassVar[MoveReason]
+    MOVE_REASON_DRAIN: _ClassVar[MoveReason]
+    MOVE_REASON_REPAIR: _ClassVar[MoveReason]
+    MOVE_REASON_DISK: _ClassVar[MoveReason]
+    MOVE_REASON_RACKS: _ClassVar[MoveReason]
+    MOVE_REASON_TRAFFIC: _ClassVar[MoveReason]
+    MOVE_REASON_COUNTS: _ClassVar[MoveReason]
+    MOVE_REASON_REDIRECT: _ClassVar[MoveReason]
+
+class ObstacleKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    OBSTACLE_KIND_UNSPECIFIED: _ClassVar[ObstacleKind]
+    OBSTACLE_KIND_NO_ROOM: _ClassVar[ObstacleKind]
+    OBSTACLE_KIND_NO_BROKER: _ClassVar[ObstacleKind]
+    OBSTACLE_KIND_OFFLINE: _ClassVar[ObstacleKind]
+    OBSTACLE_KIND_REPAIR_PAUSED: _ClassVar[ObstacleKind]
+    OBSTACLE_KIND_STALLED_MOVE: _ClassVar[ObstacleKind]
+    OBSTACLE_KIND_PAUSED: _ClassVar[ObstacleKind]
+    OBSTACLE_KIND_REPLICA_DOWN: _ClassVar[ObstacleKind]
 
 class ProcessKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -21,6 +53,28 @@ class RestoreState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     RESTORE_STATE_UNFINISHED: _ClassVar[RestoreState]
     RESTORE_STATE_RESTORED: _ClassVar[RestoreState]
     RESTORE_STATE_RESTORED_BEFORE: _ClassVar[RestoreState]
+BALANCER_STATE_UNSPECIFIED: BalancerState
+BALANCER_STATE_IDLE: BalancerState
+BALANCER_STATE_MOVING: BalancerState
+BALANCER_STATE_STALLED: BalancerState
+BALANCER_STATE_PAUSED: BalancerState
+MOVE_REASON_UNSPECIFIED: MoveReason
+MOVE_REASON_MANUAL: MoveReason
+MOVE_REASON_DRAIN: MoveReason
+MOVE_REASON_REPAIR: MoveReason
+MOVE_REASON_DISK: MoveReason
+MOVE_REASON_RACKS: MoveReason
+MOVE_REASON_TRAFFIC: MoveReason
+MOVE_REASON_COUNTS: MoveReason
+MOVE_REASON_REDIRECT: MoveReason
+OBSTACLE_KIND_UNSPECIFIED: ObstacleKind
+OBSTACLE_KIND_NO_ROOM: ObstacleKind
+OBSTACLE_KIND_NO_BROKER: ObstacleKind
+OBSTACLE_KIND_OFFLINE: ObstacleKind
+OBSTACLE_KIND_REPAIR_PAUSED: ObstacleKind
+OBSTACLE_KIND_STALLED_MOVE: ObstacleKind
+OBSTACLE_KIND_PAUSED: ObstacleKind
+OBSTACLE_KIND_REPLICA_DOWN: ObstacleKind
 PROCESS_KIND_UNSPECIFIED: ProcessKind
 PROCESS_KIND_CONTROLLER: ProcessKind
 PROCESS_KIND_BROKER: ProcessKind
@@ -37,7 +91,7 @@ class CreateTopicsRequest(_message.Message):
     VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
     topics: _containers.RepeatedCompositeFieldContainer[NewTopic]
     validate_only: bool
-    def __init__(self, topics: _Optional[_Iterable[_Union[NewTopic, _Mapping]]] = ..., validate_only: bool = ...) -> None: ...
+    def __init__(self, topics: _Optional[_Iterable[_Union[NewTopic, _Mapping]]] = ..., validate_only: _Optional[bool] = ...) -> None: ...
 
 class NewTopic(_message.Message):
     __slots__ = ("name", "partitions", "replication_factor", "configs", "assignments", "request_id")
@@ -100,7 +154,7 @@ class DeleteTopicsRequest(_message.Message):
     names: _containers.RepeatedScalarFieldContainer[str]
     validate_only: bool
     purge: bool
-    def __init__(self, names: _Optional[_Iterable[str]] = ..., validate_only: bool = ..., purge: bool = ...) -> None: ...
+    def __init__(self, names: _Optional[_Iterable[str]] = ..., validate_only: _Optional[bool] = ..., purge: _Optional[bool] = ...) -> None: ...
 
 class DeleteTopicsResponse(_message.Message):
     __slots__ = ("results", "metadata_version")
@@ -129,20 +183,22 @@ class ListDeletedTopicsResponse(_message.Message):
     def __init__(self, topics: _Optional[_Iterable[_Union[DeletedTopic, _Mapping]]] = ...) -> None: ...
 
 class DeletedTopic(_message.Message):
-    __slots__ = ("name", "topic_id", "partition_count", "lost_partitions", "deleted_at_ms", "purge_at_ms")
+    __slots__ = ("name", "topic_id", "partition_count", "lost_partitions", "deleted_at_ms", "purge_at_ms", "needed_broker_ids")
     NAME_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     PARTITION_COUNT_FIELD_NUMBER: _ClassVar[int]
     LOST_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     DELETED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     PURGE_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    NEEDED_BROKER_IDS_FIELD_NUMBER: _ClassVar[int]
     name: str
     topic_id: str
     partition_count: int
     lost_partitions: _containers.RepeatedScalarFieldContainer[int]
     deleted_at_ms: int
     purge_at_ms: int
-    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[str] = ..., partition_count: _Optional[int] = ..., lost_partitions: _Optional[_Iterable[int]] = ..., deleted_at_ms: _Optional[int] = ..., purge_at_ms: _Optional[int] = ...) -> None: ...
+    needed_broker_ids: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[str] = ..., partition_count: _Optional[int] = ..., lost_partitions: _Optional[_Iterable[int]] = ..., deleted_at_ms: _Optional[int] = ..., purge_at_ms: _Optional[int] = ..., needed_broker_ids: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class UndeleteTopicRequest(_message.Message):
     __slots__ = ("name", "topic_id", "accept_loss")
@@ -152,7 +208,7 @@ class UndeleteTopicRequest(_message.Message):
     name: str
     topic_id: str
     accept_loss: bool
-    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[str] = ..., accept_loss: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[str] = ..., accept_loss: _Optional[bool] = ...) -> None: ...
 
 class UndeleteTopicResponse(_message.Message):
     __slots__ = ("topic", "lost_partitions", "metadata_version")
@@ -192,7 +248,7 @@ class ListTopicsRequest(_message.Message):
     include_internal: bool
     name_contains: str
     only_unhealthy: bool
-    def __init__(self, page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_internal: bool = ..., name_contains: _Optional[str] = ..., only_unhealthy: bool = ...) -> None: ...
+    def __init__(self, page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_internal: _Optional[bool] = ..., name_contains: _Optional[str] = ..., only_unhealthy: _Optional[bool] = ...) -> None: ...
 
 class ListTopicsResponse(_message.Message):
     __slots__ = ("topics", "next_page_token")
@@ -214,7 +270,7 @@ class TopicListing(_message.Message):
     partition_count: int
     replication_factor: int
     internal: bool
-    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[str] = ..., partition_count: _Optional[int] = ..., replication_factor: _Optional[int] = ..., internal: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[str] = ..., partition_count: _Optional[int] = ..., replication_factor: _Optional[int] = ..., internal: _Optional[bool] = ...) -> None: ...
 
 class DescribeTopicsRequest(_message.Message):
     __slots__ = ("names",)
@@ -261,7 +317,7 @@ class Topic(_message.Message):
     configs: _containers.ScalarMap[str, str]
     internal: bool
     warnings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., internal: bool = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., internal: _Optional[bool] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Partition(_message.Message):
     __slots__ = ("partition", "leader_id", "leader_epoch", "partition_epoch", "replicas", "isr", "eligible_leader_replicas", "adding_replicas", "removing_replicas")
@@ -297,7 +353,7 @@ class CreatePartitionsRequest(_message.Message):
     assignments: _containers.RepeatedCompositeFieldContainer[ReplicaAssignment]
     validate_only: bool
     force: bool
-    def __init__(self, topic: _Optional[str] = ..., total_partitions: _Optional[int] = ..., assignments: _Optional[_Iterable[_Union[ReplicaAssignment, _Mapping]]] = ..., validate_only: bool = ..., force: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., total_partitions: _Optional[int] = ..., assignments: _Optional[_Iterable[_Union[ReplicaAssignment, _Mapping]]] = ..., validate_only: _Optional[bool] = ..., force: _Optional[bool] = ...) -> None: ...
 
 class CreatePartitionsResponse(_message.Message):
     __slots__ = ("topic", "metadata_version", "warnings")
@@ -335,7 +391,7 @@ class ConfigEntry(_message.Message):
     is_overridden: bool
     unit: str
     documentation: str
-    def __init__(self, name: _Optional[str] = ..., value: _Optional[str] = ..., default_value: _Optional[str] = ..., is_overridden: bool = ..., unit: _Optional[str] = ..., documentation: _Optional[str] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., value: _Optional[str] = ..., default_value: _Optional[str] = ..., is_overridden: _Optional[bool] = ..., unit: _Optional[str] = ..., documentation: _Optional[str] = ...) -> None: ...
 
 class AlterConfigsRequest(_message.Message):
     __slots__ = ("topic", "set", "unset", "validate_only")
@@ -354,7 +410,7 @@ class AlterConfigsRequest(_message.Message):
     set: _containers.ScalarMap[str, str]
     unset: _containers.RepeatedScalarFieldContainer[str]
     validate_only: bool
-    def __init__(self, topic: _Optional[str] = ..., set: _Optional[_Mapping[str, str]] = ..., unset: _Optional[_Iterable[str]] = ..., validate_only: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., set: _Optional[_Mapping[str, str]] = ..., unset: _Optional[_Iterable[str]] = ..., validate_only: _Optional[bool] = ...) -> None: ...
 
 class AlterConfigsResponse(_message.Message):
     __slots__ = ("configs", "metadata_version", "warnings")
@@ -381,7 +437,7 @@ class DeleteRecordsRequest(_message.Message):
     partitions: _containers.RepeatedCompositeFieldContainer[DeleteRecordsPartition]
     routing: _common_pb2.Routing
     force: bool
-    def __init__(self, partitions: _Optional[_Iterable[_Union[DeleteRecordsPartition, _Mapping]]] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ..., force: bool = ...) -> None: ...
+    def __init__(self, partitions: _Optional[_Iterable[_Union[DeleteRecordsPartition, _Mapping]]] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ..., force: _Optional[bool] = ...) -> None: ...
 
 class DeleteRecordsPartition(_message.Message):
     __slots__ = ("topic", "partition", "before_offset")
@@ -425,7 +481,7 @@ class ElectLeadersRequest(_message.Message):
     UNCLEAN_FIELD_NUMBER: _ClassVar[int]
     partitions: _containers.RepeatedCompositeFieldContainer[TopicPartition]
     unclean: bool
-    def __init__(self, partitions: _Optional[_Iterable[_Union[TopicPartition, _Mapping]]] = ..., unclean: bool = ...) -> None: ...
+    def __init__(self, partitions: _Optional[_Iterable[_Union[TopicPartition, _Mapping]]] = ..., unclean: _Optional[bool] = ...) -> None: ...
 
 class ElectLeadersResponse(_message.Message):
     __slots__ = ("elected", "metadata_version")
@@ -436,12 +492,22 @@ class ElectLeadersResponse(_message.Message):
     def __init__(self, elected: _Optional[_Iterable[_Union[TopicPartition, _Mapping]]] = ..., metadata_version: _Optional[int] = ...) -> None: ...
 
 class ReassignPartitionsRequest(_message.Message):
-    __slots__ = ("reassignments", "validate_only")
+    __slots__ = ("reassignments", "validate_only", "add_replicas")
     REASSIGNMENTS_FIELD_NUMBER: _ClassVar[int]
     VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    ADD_REPLICAS_FIELD_NUMBER: _ClassVar[int]
     reassignments: _containers.RepeatedCompositeFieldContainer[PartitionReassignment]
     validate_only: bool
-    def __init__(self, reassignments: _Optional[_Iterable[_Union[PartitionReassignment, _Mapping]]] = ..., validate_only: bool = ...) -> None: ...
+    add_replicas: AddReplicas
+    def __init__(self, reassignments: _Optional[_Iterable[_Union[PartitionReassignment, _Mapping]]] = ..., validate_only: _Optional[bool] = ..., add_replicas: _Optional[_Union[AddReplicas, _Mapping]] = ...) -> None: ...
+
+class AddReplicas(_message.Message):
+    __slots__ = ("topics", "min_replicas")
+    TOPICS_FIELD_NUMBER: _ClassVar[int]
+    MIN_REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    topics: _containers.RepeatedScalarFieldContainer[str]
+    min_replicas: int
+    def __init__(self, topics: _Optional[_Iterable[str]] = ..., min_replicas: _Optional[int] = ...) -> None: ...
 
 class PartitionReassignment(_message.Message):
     __slots__ = ("topic", "partition", "replicas")
@@ -454,12 +520,14 @@ class PartitionReassignment(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., replicas: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class ReassignPartitionsResponse(_message.Message):
-    __slots__ = ("results", "metadata_version")
+    __slots__ = ("results", "metadata_version", "extended_partitions")
     RESULTS_FIELD_NUMBER: _ClassVar[int]
     METADATA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    EXTENDED_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     results: _containers.RepeatedCompositeFieldContainer[ReassignResult]
     metadata_version: int
-    def __init__(self, results: _Optional[_Iterable[_Union[ReassignResult, _Mapping]]] = ..., metadata_version: _Optional[int] = ...) -> None: ...
+    extended_partitions: int
+    def __init__(self, results: _Optional[_Iterable[_Union[ReassignResult, _Mapping]]] = ..., metadata_version: _Optional[int] = ..., extended_partitions: _Optional[int] = ...) -> None: ...
 
 class ReassignResult(_message.Message):
     __slots__ = ("topic", "partition", "error", "obstacle")
@@ -489,7 +557,7 @@ class ListReassignmentsResponse(_message.Message):
     TRUNCATED_FIELD_NUMBER: _ClassVar[int]
     reassignments: _containers.RepeatedCompositeFieldContainer[Reassignment]
     truncated: bool
-    def __init__(self, reassignments: _Optional[_Iterable[_Union[Reassignment, _Mapping]]] = ..., truncated: bool = ...) -> None: ...
+    def __init__(self, reassignments: _Optional[_Iterable[_Union[Reassignment, _Mapping]]] = ..., truncated: _Optional[bool] = ...) -> None: ...
 
 class Reassignment(_message.Message):
     __slots__ = ("topic", "partition", "replicas", "adding_replicas", "removing_replicas", "log_bytes", "lag", "obstacle")
@@ -517,7 +585,7 @@ class DrainBrokerRequest(_message.Message):
     CANCEL_FIELD_NUMBER: _ClassVar[int]
     broker_id: int
     cancel: bool
-    def __init__(self, broker_id: _Optional[int] = ..., cancel: bool = ...) -> None: ...
+    def __init__(self, broker_id: _Optional[int] = ..., cancel: _Optional[bool] = ...) -> None: ...
 
 class DrainBrokerResponse(_message.Message):
     __slots__ = ("replicas_left", "metadata_version", "obstacles")
@@ -528,6 +596,108 @@ class DrainBrokerResponse(_message.Message):
     metadata_version: int
     obstacles: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, replicas_left: _Optional[int] = ..., metadata_version: _Optional[int] = ..., obstacles: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class DescribeBalancerRequest(_message.Message):
+    __slots__ = ("dry_run", "check_drains")
+    DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    CHECK_DRAINS_FIELD_NUMBER: _ClassVar[int]
+    dry_run: bool
+    check_drains: bool
+    def __init__(self, dry_run: _Optional[bool] = ..., check_drains: _Optional[bool] = ...) -> None: ...
+
+class DescribeBalancerResponse(_message.Message):
+    __slots__ = ("state", "throttle_bytes_per_second", "moves", "planned_moves", "recent_moves", "obstacles", "brokers")
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    THROTTLE_BYTES_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    MOVES_FIELD_NUMBER: _ClassVar[int]
+    PLANNED_MOVES_FIELD_NUMBER: _ClassVar[int]
+    RECENT_MOVES_FIELD_NUMBER: _ClassVar[int]
+    OBSTACLES_FIELD_NUMBER: _ClassVar[int]
+    BROKERS_FIELD_NUMBER: _ClassVar[int]
+    state: BalancerState
+    throttle_bytes_per_second: int
+    moves: _containers.RepeatedCompositeFieldContainer[BalancerMove]
+    planned_moves: _containers.RepeatedCompositeFieldContainer[BalancerMove]
+    recent_moves: _containers.RepeatedCompositeFieldContainer[BalancerMove]
+    obstacles: _containers.RepeatedCompositeFieldContainer[BalancerObstacle]
+    brokers: _containers.RepeatedCompositeFieldContainer[BrokerLoad]
+    def __init__(self, state: _Optional[_Union[BalancerState, str]] = ..., throttle_bytes_per_second: _Optional[int] = ..., moves: _Optional[_Iterable[_Union[BalancerMove, _Mapping]]] = ..., planned_moves: _Optional[_Iterable[_Union[BalancerMove, _Mapping]]] = ..., recent_moves: _Optional[_Iterable[_Union[BalancerMove, _Mapping]]] = ..., obstacles: _Optional[_Iterable[_Union[BalancerObstacle, _Mapping]]] = ..., brokers: _Optional[_Iterable[_Union[BrokerLoad, _Mapping]]] = ...) -> None: ...
+
+class BalancerMove(_message.Message):
+    __slots__ = ("topic", "partition", "from_replicas", "to_replicas", "reason", "message", "size_bytes", "copied_bytes", "obstacle")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    FROM_REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    TO_REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    COPIED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    OBSTACLE_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partition: int
+    from_replicas: _containers.RepeatedScalarFieldContainer[int]
+    to_replicas: _containers.RepeatedScalarFieldContainer[int]
+    reason: MoveReason
+    message: str
+    size_bytes: int
+    copied_bytes: int
+    obstacle: str
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., from_replicas: _Optional[_Iterable[int]] = ..., to_replicas: _Optional[_Iterable[int]] = ..., reason: _Optional[_Union[MoveReason, str]] = ..., message: _Optional[str] = ..., size_bytes: _Optional[int] = ..., copied_bytes: _Optional[int] = ..., obstacle: _Optional[str] = ...) -> None: ...
+
+class BalancerObstacle(_message.Message):
+    __slots__ = ("kind", "broker_id", "message", "replica_count")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    BROKER_ID_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    REPLICA_COUNT_FIELD_NUMBER: _ClassVar[int]
+    kind: ObstacleKind
+    broker_id: int
+    message: str
+    replica_count: int
+    def __init__(self, kind: _Optional[_Union[ObstacleKind, str]] = ..., broker_id: _Optional[int] = ..., message: _Optional[str] = ..., replica_count: _Optional[int] = ...) -> None: ...
+
+class BrokerLoad(_message.Message):
+    __slots__ = ("broker_id", "has_report", "capacity_bytes", "free_bytes", "log_bytes", "bytes_in_per_second", "bytes_out_per_second", "drain_obstacle", "slow")
+    BROKER_ID_FIELD_NUMBER: _ClassVar[int]
+    HAS_REPORT_FIELD_NUMBER: _ClassVar[int]
+    CAPACITY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    FREE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    LOG_BYTES_FIELD_NUMBER: _ClassVar[int]
+    BYTES_IN_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    BYTES_OUT_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    DRAIN_OBSTACLE_FIELD_NUMBER: _ClassVar[int]
+    SLOW_FIELD_NUMBER: _ClassVar[int]
+    broker_id: int
+    has_report: bool
+    capacity_bytes: int
+    free_bytes: int
+    log_bytes: int
+    bytes_in_per_second: int
+    bytes_out_per_second: int
+    drain_obstacle: str
+    slow: bool
+    def __init__(self, broker_id: _Optional[int] = ..., has_report: _Optional[bool] = ..., capacity_bytes: _Optional[int] = ..., free_bytes: _Optional[int] = ..., log_bytes: _Optional[int] = ..., bytes_in_per_second: _Optional[int] = ..., bytes_out_per_second: _Optional[int] = ..., drain_obstacle: _Optional[str] = ..., slow: _Optional[bool] = ...) -> None: ...
+
+class AlterBalancerRequest(_message.Message):
+    __slots__ = ("paused", "throttle_bytes_per_second", "reset_throttle")
+    PAUSED_FIELD_NUMBER: _ClassVar[int]
+    THROTTLE_BYTES_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    RESET_THROTTLE_FIELD_NUMBER: _ClassVar[int]
+    paused: bool
+    throttle_bytes_per_second: int
+    reset_throttle: bool
+    def __init__(self, paused: _Optional[bool] = ..., throttle_bytes_per_second: _Optional[int] = ..., reset_throttle: _Optional[bool] = ...) -> None: ...
+
+class AlterBalancerResponse(_message.Message):
+    __slots__ = ("paused", "throttle_bytes_per_second", "metadata_version")
+    PAUSED_FIELD_NUMBER: _ClassVar[int]
+    THROTTLE_BYTES_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    METADATA_VERSION_FIELD_NUMBER: _ClassVar[int]
+    paused: bool
+    throttle_bytes_per_second: int
+    metadata_version: int
+    def __init__(self, paused: _Optional[bool] = ..., throttle_bytes_per_second: _Optional[int] = ..., metadata_version: _Optional[int] = ...) -> None: ...
 
 class UnregisterBrokerRequest(_message.Message):
     __slots__ = ("broker_id",)
@@ -609,7 +779,7 @@ class FeatureSupport(_message.Message):
     min_level: int
     max_level: int
     fenced: bool
-    def __init__(self, kind: _Optional[_Union[ProcessKind, str]] = ..., id: _Optional[int] = ..., known: bool = ..., min_level: _Optional[int] = ..., max_level: _Optional[int] = ..., fenced: bool = ...) -> None: ...
+    def __init__(self, kind: _Optional[_Union[ProcessKind, str]] = ..., id: _Optional[int] = ..., known: _Optional[bool] = ..., min_level: _Optional[int] = ..., max_level: _Optional[int] = ..., fenced: _Optional[bool] = ...) -> None: ...
 
 class UpgradeFeaturesRequest(_message.Message):
     __slots__ = ("level", "validate_only")
@@ -617,7 +787,7 @@ class UpgradeFeaturesRequest(_message.Message):
     VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
     level: int
     validate_only: bool
-    def __init__(self, level: _Optional[int] = ..., validate_only: bool = ...) -> None: ...
+    def __init__(self, level: _Optional[int] = ..., validate_only: _Optional[bool] = ...) -> None: ...
 
 class UpgradeFeaturesResponse(_message.Message):
     __slots__ = ("level", "previous_level", "metadata_version")
@@ -655,7 +825,7 @@ class SetAsideData(_message.Message):
     path: str
     log_bytes: int
     removed_records: bool
-    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[str] = ..., partition: _Optional[int] = ..., broker_id: _Optional[int] = ..., path: _Optional[str] = ..., log_bytes: _Optional[int] = ..., removed_records: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[str] = ..., partition: _Optional[int] = ..., broker_id: _Optional[int] = ..., path: _Optional[str] = ..., log_bytes: _Optional[int] = ..., removed_records: _Optional[bool] = ...) -> None: ...
 
 class RestoreSetAsideRequest(_message.Message):
     __slots__ = ("topics", "new_name", "without_missing")
@@ -665,7 +835,7 @@ class RestoreSetAsideRequest(_message.Message):
     topics: _containers.RepeatedScalarFieldContainer[str]
     new_name: str
     without_missing: bool
-    def __init__(self, topics: _Optional[_Iterable[str]] = ..., new_name: _Optional[str] = ..., without_missing: bool = ...) -> None: ...
+    def __init__(self, topics: _Optional[_Iterable[str]] = ..., new_name: _Optional[str] = ..., without_missing: _Optional[bool] = ...) -> None: ...
 
 class RestoreSetAsideResponse(_message.Message):
     __slots__ = ("results", "metadata_version")
@@ -733,7 +903,7 @@ class StoredTopic(_message.Message):
     group_count: int
     error: _common_pb2.Error
     is_deleted: bool
-    def __init__(self, cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., name: _Optional[str] = ..., partition_count: _Optional[int] = ..., bytes: _Optional[int] = ..., saved_at_ms: _Optional[int] = ..., group_count: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., is_deleted: bool = ...) -> None: ...
+    def __init__(self, cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., name: _Optional[str] = ..., partition_count: _Optional[int] = ..., bytes: _Optional[int] = ..., saved_at_ms: _Optional[int] = ..., group_count: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., is_deleted: _Optional[bool] = ...) -> None: ...
 
 class RestoreStoredTopicsRequest(_message.Message):
     __slots__ = ("topics", "all", "except_topics", "cluster_id", "name", "replication_factor", "configs", "without_schemas", "skip_denied_groups", "allow_missing", "allow_expiry", "newest_offsets", "offsets_before_ms", "validate_only", "job_id")
@@ -774,7 +944,7 @@ class RestoreStoredTopicsRequest(_message.Message):
     offsets_before_ms: int
     validate_only: bool
     job_id: int
-    def __init__(self, topics: _Optional[_Iterable[str]] = ..., all: bool = ..., except_topics: _Optional[_Iterable[str]] = ..., cluster_id: _Optional[str] = ..., name: _Optional[str] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., without_schemas: bool = ..., skip_denied_groups: bool = ..., allow_missing: bool = ..., allow_expiry: bool = ..., newest_offsets: bool = ..., offsets_before_ms: _Optional[int] = ..., validate_only: bool = ..., job_id: _Optional[int] = ...) -> None: ...
+    def __init__(self, topics: _Optional[_Iterable[str]] = ..., all: _Optional[bool] = ..., except_topics: _Optional[_Iterable[str]] = ..., cluster_id: _Optional[str] = ..., name: _Optional[str] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., without_schemas: _Optional[bool] = ..., skip_denied_groups: _Optional[bool] = ..., allow_missing: _Optional[bool] = ..., allow_expiry: _Optional[bool] = ..., newest_offsets: _Optional[bool] = ..., offsets_before_ms: _Optional[int] = ..., validate_only: _Optional[bool] = ..., job_id: _Optional[int] = ...) -> None: ...
 
 class RestoreStoredTopicsResponse(_message.Message):
     __slots__ = ("job_id", "progress", "topics", "error", "warnings", "not_restored")
@@ -825,7 +995,7 @@ class RestoreStoredTopicRequest(_message.Message):
     configs: _containers.ScalarMap[str, str]
     without_schemas: bool
     skip_denied_groups: bool
-    def __init__(self, cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., name: _Optional[str] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., without_schemas: bool = ..., skip_denied_groups: bool = ...) -> None: ...
+    def __init__(self, cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., name: _Optional[str] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., without_schemas: _Optional[bool] = ..., skip_denied_groups: _Optional[bool] = ...) -> None: ...
 
 class RestoreStoredTopicResponse(_message.Message):
     __slots__ = ("name", "partitions", "groups", "saved_at_ms", "is_folder_shared", "schema_count", "skipped_subject_count", "skipped_registry_settings", "skipped_group_count", "ambiguous_schema_ids", "cluster_id", "topic_id", "state", "replication_factor", "refusals", "warnings")
@@ -861,7 +1031,7 @@ class RestoreStoredTopicResponse(_message.Message):
     replication_factor: int
     refusals: _containers.RepeatedCompositeFieldContainer[_common_pb2.Error]
     warnings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, name: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[RestoredPartition, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[RestoredGroup, _Mapping]]] = ..., saved_at_ms: _Optional[int] = ..., is_folder_shared: bool = ..., schema_count: _Optional[int] = ..., skipped_subject_count: _Optional[int] = ..., skipped_registry_settings: _Optional[str] = ..., skipped_group_count: _Optional[int] = ..., ambiguous_schema_ids: _Optional[_Iterable[int]] = ..., cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., state: _Optional[_Union[RestoreState, str]] = ..., replication_factor: _Optional[int] = ..., refusals: _Optional[_Iterable[_Union[_common_pb2.Error, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[RestoredPartition, _Mapping]]] = ..., groups: _Optional[_Iterable[_Union[RestoredGroup, _Mapping]]] = ..., saved_at_ms: _Optional[int] = ..., is_folder_shared: _Optional[bool] = ..., schema_count: _Optional[int] = ..., skipped_subject_count: _Optional[int] = ..., skipped_registry_settings: _Optional[str] = ..., skipped_group_count: _Optional[int] = ..., ambiguous_schema_ids: _Optional[_Iterable[int]] = ..., cluster_id: _Optional[str] = ..., topic_id: _Optional[str] = ..., state: _Optional[_Union[RestoreState, str]] = ..., replication_factor: _Optional[int] = ..., refusals: _Optional[_Iterable[_Union[_common_pb2.Error, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class RestoredPartition(_message.Message):
     __slots__ = ("partition", "start_offset", "end_offset", "known_end_offset", "last_written_ms", "missing_segments", "skipped_segments", "expired_offset_count")

@@ -5,7 +5,7 @@ import warnings
 
 from thalweg.v1 import admin_pb2 as thalweg_dot_v1_dot_admin__pb2
 
-GRPC_GENERATED_VERSION = '1.71.2'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in thalweg/v1/admin_pb2_grpc.py depends on'
+        + ' but the generated code in thalweg/v1/admin_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class AdminServiceStub(object):
+class AdminServiceStub:
     """Manages topics, partitions, brokers, coordinators, controllers and feature levels. Any broker serves these
     calls.
     """
@@ -111,6 +111,16 @@ class AdminServiceStub(object):
                 request_serializer=thalweg_dot_v1_dot_admin__pb2.DrainBrokerRequest.SerializeToString,
                 response_deserializer=thalweg_dot_v1_dot_admin__pb2.DrainBrokerResponse.FromString,
                 _registered_method=True)
+        self.DescribeBalancer = channel.unary_unary(
+                '/thalweg.v1.AdminService/DescribeBalancer',
+                request_serializer=thalweg_dot_v1_dot_admin__pb2.DescribeBalancerRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_admin__pb2.DescribeBalancerResponse.FromString,
+                _registered_method=True)
+        self.AlterBalancer = channel.unary_unary(
+                '/thalweg.v1.AdminService/AlterBalancer',
+                request_serializer=thalweg_dot_v1_dot_admin__pb2.AlterBalancerRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_admin__pb2.AlterBalancerResponse.FromString,
+                _registered_method=True)
         self.UnregisterBroker = channel.unary_unary(
                 '/thalweg.v1.AdminService/UnregisterBroker',
                 request_serializer=thalweg_dot_v1_dot_admin__pb2.UnregisterBrokerRequest.SerializeToString,
@@ -183,7 +193,7 @@ class AdminServiceStub(object):
                 _registered_method=True)
 
 
-class AdminServiceServicer(object):
+class AdminServiceServicer:
     """Manages topics, partitions, brokers, coordinators, controllers and feature levels. Any broker serves these
     calls.
     """
@@ -284,7 +294,7 @@ class AdminServiceServicer(object):
     def ReassignPartitions(self, request, context):
         """Moves partitions to other replicas. Answers when the change is recorded in the metadata.
         ListReassignments shows the progress.
-        Errors: NOT_FOUND, INVALID_ARGUMENT with the name of the field.
+        Errors: NOT_FOUND, INVALID_ARGUMENT with the name of the field, FAILED_PRECONDITION if a disk would fill.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -301,6 +311,22 @@ class AdminServiceServicer(object):
         """Starts to move all replicas off a broker, or cancels this. DescribeCluster shows how many replicas are
         left.
         Errors: NOT_FOUND.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DescribeBalancer(self, request, context):
+        """Describes the balancer: its state, its moves with their reasons, and each broker's disk use and traffic.
+        Errors: UNAVAILABLE.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def AlterBalancer(self, request, context):
+        """Pauses or resumes the balancer, or changes the rate at which replicas copy their backlog.
+        Errors: INVALID_ARGUMENT, FAILED_PRECONDITION below feature level 20.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -507,6 +533,16 @@ def add_AdminServiceServicer_to_server(servicer, server):
                     request_deserializer=thalweg_dot_v1_dot_admin__pb2.DrainBrokerRequest.FromString,
                     response_serializer=thalweg_dot_v1_dot_admin__pb2.DrainBrokerResponse.SerializeToString,
             ),
+            'DescribeBalancer': grpc.unary_unary_rpc_method_handler(
+                    servicer.DescribeBalancer,
+                    request_deserializer=thalweg_dot_v1_dot_admin__pb2.DescribeBalancerRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_admin__pb2.DescribeBalancerResponse.SerializeToString,
+            ),
+            'AlterBalancer': grpc.unary_unary_rpc_method_handler(
+                    servicer.AlterBalancer,
+                    request_deserializer=thalweg_dot_v1_dot_admin__pb2.AlterBalancerRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_admin__pb2.AlterBalancerResponse.SerializeToString,
+            ),
             'UnregisterBroker': grpc.unary_unary_rpc_method_handler(
                     servicer.UnregisterBroker,
                     request_deserializer=thalweg_dot_v1_dot_admin__pb2.UnregisterBrokerRequest.FromString,
@@ -585,7 +621,7 @@ def add_AdminServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class AdminService(object):
+class AdminService:
     """Manages topics, partitions, brokers, coordinators, controllers and feature levels. Any broker serves these
     calls.
     """
@@ -985,6 +1021,60 @@ class AdminService(object):
             '/thalweg.v1.AdminService/DrainBroker',
             thalweg_dot_v1_dot_admin__pb2.DrainBrokerRequest.SerializeToString,
             thalweg_dot_v1_dot_admin__pb2.DrainBrokerResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DescribeBalancer(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.AdminService/DescribeBalancer',
+            thalweg_dot_v1_dot_admin__pb2.DescribeBalancerRequest.SerializeToString,
+            thalweg_dot_v1_dot_admin__pb2.DescribeBalancerResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AlterBalancer(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.AdminService/AlterBalancer',
+            thalweg_dot_v1_dot_admin__pb2.AlterBalancerRequest.SerializeToString,
+            thalweg_dot_v1_dot_admin__pb2.AlterBalancerResponse.FromString,
             options,
             channel_credentials,
             insecure,

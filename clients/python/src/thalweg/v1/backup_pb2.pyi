@@ -2,7 +2,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -45,7 +46,7 @@ class RestorePoint(_message.Message):
     gaps: _containers.RepeatedCompositeFieldContainer[UnsavedRecords]
     gap_count: int
     error: str
-    def __init__(self, id: _Optional[int] = ..., cluster_id: _Optional[str] = ..., location: _Optional[str] = ..., time_ms: _Optional[int] = ..., is_complete: bool = ..., is_own: bool = ..., topic_count: _Optional[int] = ..., bytes: _Optional[int] = ..., missing: _Optional[_Iterable[_Union[MissingPart, _Mapping]]] = ..., missing_count: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[UnsavedRecords, _Mapping]]] = ..., gap_count: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., cluster_id: _Optional[str] = ..., location: _Optional[str] = ..., time_ms: _Optional[int] = ..., is_complete: _Optional[bool] = ..., is_own: _Optional[bool] = ..., topic_count: _Optional[int] = ..., bytes: _Optional[int] = ..., missing: _Optional[_Iterable[_Union[MissingPart, _Mapping]]] = ..., missing_count: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[UnsavedRecords, _Mapping]]] = ..., gap_count: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
 
 class MissingPart(_message.Message):
     __slots__ = ("name", "reason")
@@ -138,7 +139,7 @@ class RestoreBackupRequest(_message.Message):
     without_schemas: bool
     validate_only: bool
     without_groups: bool
-    def __init__(self, topics: _Optional[_Iterable[str]] = ..., new_names: _Optional[_Mapping[str, str]] = ..., except_topics: _Optional[_Iterable[str]] = ..., cluster_id: _Optional[str] = ..., point_id: _Optional[int] = ..., time_ms: _Optional[int] = ..., allow_partial: bool = ..., replication_factor: _Optional[int] = ..., without_access: bool = ..., without_schemas: bool = ..., validate_only: bool = ..., without_groups: bool = ...) -> None: ...
+    def __init__(self, topics: _Optional[_Iterable[str]] = ..., new_names: _Optional[_Mapping[str, str]] = ..., except_topics: _Optional[_Iterable[str]] = ..., cluster_id: _Optional[str] = ..., point_id: _Optional[int] = ..., time_ms: _Optional[int] = ..., allow_partial: _Optional[bool] = ..., replication_factor: _Optional[int] = ..., without_access: _Optional[bool] = ..., without_schemas: _Optional[bool] = ..., validate_only: _Optional[bool] = ..., without_groups: _Optional[bool] = ...) -> None: ...
 
 class RestoreBackupResponse(_message.Message):
     __slots__ = ("restore_id", "point", "topics", "topic_count", "warnings", "is_joined")
@@ -154,7 +155,7 @@ class RestoreBackupResponse(_message.Message):
     topic_count: int
     warnings: _containers.RepeatedScalarFieldContainer[str]
     is_joined: bool
-    def __init__(self, restore_id: _Optional[int] = ..., point: _Optional[_Union[RestorePoint, _Mapping]] = ..., topics: _Optional[_Iterable[_Union[RestoredTopic, _Mapping]]] = ..., topic_count: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., is_joined: bool = ...) -> None: ...
+    def __init__(self, restore_id: _Optional[int] = ..., point: _Optional[_Union[RestorePoint, _Mapping]] = ..., topics: _Optional[_Iterable[_Union[RestoredTopic, _Mapping]]] = ..., topic_count: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ..., is_joined: _Optional[bool] = ...) -> None: ...
 
 class RestoredTopic(_message.Message):
     __slots__ = ("source_name", "name", "partitions", "replication_factor", "bytes", "is_excluded", "source_id")
@@ -172,7 +173,7 @@ class RestoredTopic(_message.Message):
     bytes: int
     is_excluded: bool
     source_id: str
-    def __init__(self, source_name: _Optional[str] = ..., name: _Optional[str] = ..., partitions: _Optional[int] = ..., replication_factor: _Optional[int] = ..., bytes: _Optional[int] = ..., is_excluded: bool = ..., source_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, source_name: _Optional[str] = ..., name: _Optional[str] = ..., partitions: _Optional[int] = ..., replication_factor: _Optional[int] = ..., bytes: _Optional[int] = ..., is_excluded: _Optional[bool] = ..., source_id: _Optional[str] = ...) -> None: ...
 
 class DescribeRestoreRequest(_message.Message):
     __slots__ = ()
@@ -202,7 +203,7 @@ class RestoreFailure(_message.Message):
     IS_LASTING_FIELD_NUMBER: _ClassVar[int]
     message: str
     is_lasting: bool
-    def __init__(self, message: _Optional[str] = ..., is_lasting: bool = ...) -> None: ...
+    def __init__(self, message: _Optional[str] = ..., is_lasting: _Optional[bool] = ...) -> None: ...
 
 class CancelRestoreRequest(_message.Message):
     __slots__ = ()
@@ -224,4 +225,4 @@ class BackupStatus(_message.Message):
     newest_complete_age_ms: int
     restore_state: BackupRestoreState
     restored_from_cluster_id: str
-    def __init__(self, is_enabled: bool = ..., interval_ms: _Optional[int] = ..., newest_complete_age_ms: _Optional[int] = ..., restore_state: _Optional[_Union[BackupRestoreState, str]] = ..., restored_from_cluster_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, is_enabled: _Optional[bool] = ..., interval_ms: _Optional[int] = ..., newest_complete_age_ms: _Optional[int] = ..., restore_state: _Optional[_Union[BackupRestoreState, str]] = ..., restored_from_cluster_id: _Optional[str] = ...) -> None: ...

@@ -5,7 +5,7 @@ import warnings
 
 from thalweg.v1 import backup_pb2 as thalweg_dot_v1_dot_backup__pb2
 
-GRPC_GENERATED_VERSION = '1.71.2'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,19 +18,19 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in thalweg/v1/backup_pb2_grpc.py depends on'
+        + ' but the generated code in thalweg/v1/backup_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class BackupServiceStub(object):
+class BackupServiceStub:
     """Backups. A restore point has the whole cluster as it was at one moment: records, settings, group offsets, queues,
     delayed records, schemas and access data. The brokers' settings name the object store.
 
     Any broker accepts every call. Only super users may call.
-    Errors of all calls: UNSUPPORTED if the broker has no store for backups, INCOMPATIBLE_FEATURE_LEVEL, STORAGE_ERROR.
+    Errors of all calls: UNSUPPORTED if the broker has no store for backups, STORAGE_ERROR.
     """
 
     def __init__(self, channel):
@@ -66,12 +66,12 @@ class BackupServiceStub(object):
                 _registered_method=True)
 
 
-class BackupServiceServicer(object):
+class BackupServiceServicer:
     """Backups. A restore point has the whole cluster as it was at one moment: records, settings, group offsets, queues,
     delayed records, schemas and access data. The brokers' settings name the object store.
 
     Any broker accepts every call. Only super users may call.
-    Errors of all calls: UNSUPPORTED if the broker has no store for backups, INCOMPATIBLE_FEATURE_LEVEL, STORAGE_ERROR.
+    Errors of all calls: UNSUPPORTED if the broker has no store for backups, STORAGE_ERROR.
     """
 
     def CreateRestorePoint(self, request, context):
@@ -149,12 +149,12 @@ def add_BackupServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class BackupService(object):
+class BackupService:
     """Backups. A restore point has the whole cluster as it was at one moment: records, settings, group offsets, queues,
     delayed records, schemas and access data. The brokers' settings name the object store.
 
     Any broker accepts every call. Only super users may call.
-    Errors of all calls: UNSUPPORTED if the broker has no store for backups, INCOMPATIBLE_FEATURE_LEVEL, STORAGE_ERROR.
+    Errors of all calls: UNSUPPORTED if the broker has no store for backups, STORAGE_ERROR.
     """
 
     @staticmethod

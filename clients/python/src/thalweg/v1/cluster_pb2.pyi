@@ -5,7 +5,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -14,6 +15,7 @@ class DurabilityRisk(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     DURABILITY_RISK_UNSPECIFIED: _ClassVar[DurabilityRisk]
     DURABILITY_RISK_SINGLE_REPLICA: _ClassVar[DurabilityRisk]
     DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS: _ClassVar[DurabilityRisk]
+    DURABILITY_RISK_TWO_REPLICAS: _ClassVar[DurabilityRisk]
 
 class ProblemKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -29,9 +31,11 @@ class ProblemKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     PROBLEM_KIND_HELD_RETENTION: _ClassVar[ProblemKind]
     PROBLEM_KIND_BACKUP: _ClassVar[ProblemKind]
     PROBLEM_KIND_MIRROR: _ClassVar[ProblemKind]
+    PROBLEM_KIND_SLOW_BROKER: _ClassVar[ProblemKind]
 DURABILITY_RISK_UNSPECIFIED: DurabilityRisk
 DURABILITY_RISK_SINGLE_REPLICA: DurabilityRisk
 DURABILITY_RISK_MIN_INSYNC_ABOVE_REPLICAS: DurabilityRisk
+DURABILITY_RISK_TWO_REPLICAS: DurabilityRisk
 PROBLEM_KIND_UNSPECIFIED: ProblemKind
 PROBLEM_KIND_DAMAGED_DATA: ProblemKind
 PROBLEM_KIND_DATA_SET_ASIDE: ProblemKind
@@ -44,13 +48,14 @@ PROBLEM_KIND_OBJECT_STORE: ProblemKind
 PROBLEM_KIND_HELD_RETENTION: ProblemKind
 PROBLEM_KIND_BACKUP: ProblemKind
 PROBLEM_KIND_MIRROR: ProblemKind
+PROBLEM_KIND_SLOW_BROKER: ProblemKind
 
 class DescribeClusterRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
 class DescribeClusterResponse(_message.Message):
-    __slots__ = ("cluster_id", "brokers", "controllers", "controller_leader_id", "controller_term", "metadata_version", "topic_count", "partition_count", "under_replicated_partitions", "offline_partitions", "coordinators", "groups_wait", "problems", "security_warnings", "durability_warnings", "backup")
+    __slots__ = ("cluster_id", "brokers", "controllers", "controller_leader_id", "controller_term", "metadata_version", "topic_count", "partition_count", "under_replicated_partitions", "offline_partitions", "coordinators", "groups_wait", "problems", "security_warnings", "durability_warnings", "backup", "balancer_obstacles")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     BROKERS_FIELD_NUMBER: _ClassVar[int]
     CONTROLLERS_FIELD_NUMBER: _ClassVar[int]
@@ -67,6 +72,7 @@ class DescribeClusterResponse(_message.Message):
     SECURITY_WARNINGS_FIELD_NUMBER: _ClassVar[int]
     DURABILITY_WARNINGS_FIELD_NUMBER: _ClassVar[int]
     BACKUP_FIELD_NUMBER: _ClassVar[int]
+    BALANCER_OBSTACLES_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     brokers: _containers.RepeatedCompositeFieldContainer[Broker]
     controllers: _containers.RepeatedCompositeFieldContainer[Controller]
@@ -83,7 +89,8 @@ class DescribeClusterResponse(_message.Message):
     security_warnings: _containers.RepeatedScalarFieldContainer[str]
     durability_warnings: _containers.RepeatedCompositeFieldContainer[DurabilityWarning]
     backup: _backup_pb2.BackupStatus
-    def __init__(self, cluster_id: _Optional[str] = ..., brokers: _Optional[_Iterable[_Union[Broker, _Mapping]]] = ..., controllers: _Optional[_Iterable[_Union[Controller, _Mapping]]] = ..., controller_leader_id: _Optional[int] = ..., controller_term: _Optional[int] = ..., metadata_version: _Optional[int] = ..., topic_count: _Optional[int] = ..., partition_count: _Optional[int] = ..., under_replicated_partitions: _Optional[int] = ..., offline_partitions: _Optional[int] = ..., coordinators: _Optional[_Iterable[_Union[Coordinator, _Mapping]]] = ..., groups_wait: _Optional[_Union[GroupsWait, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[Problem, _Mapping]]] = ..., security_warnings: _Optional[_Iterable[str]] = ..., durability_warnings: _Optional[_Iterable[_Union[DurabilityWarning, _Mapping]]] = ..., backup: _Optional[_Union[_backup_pb2.BackupStatus, _Mapping]] = ...) -> None: ...
+    balancer_obstacles: _containers.RepeatedCompositeFieldContainer[_admin_pb2.BalancerObstacle]
+    def __init__(self, cluster_id: _Optional[str] = ..., brokers: _Optional[_Iterable[_Union[Broker, _Mapping]]] = ..., controllers: _Optional[_Iterable[_Union[Controller, _Mapping]]] = ..., controller_leader_id: _Optional[int] = ..., controller_term: _Optional[int] = ..., metadata_version: _Optional[int] = ..., topic_count: _Optional[int] = ..., partition_count: _Optional[int] = ..., under_replicated_partitions: _Optional[int] = ..., offline_partitions: _Optional[int] = ..., coordinators: _Optional[_Iterable[_Union[Coordinator, _Mapping]]] = ..., groups_wait: _Optional[_Union[GroupsWait, _Mapping]] = ..., problems: _Optional[_Iterable[_Union[Problem, _Mapping]]] = ..., security_warnings: _Optional[_Iterable[str]] = ..., durability_warnings: _Optional[_Iterable[_Union[DurabilityWarning, _Mapping]]] = ..., backup: _Optional[_Union[_backup_pb2.BackupStatus, _Mapping]] = ..., balancer_obstacles: _Optional[_Iterable[_Union[_admin_pb2.BalancerObstacle, _Mapping]]] = ...) -> None: ...
 
 class DurabilityWarning(_message.Message):
     __slots__ = ("risk", "topic_count", "topics", "message", "remedy")
@@ -122,7 +129,7 @@ class GroupsWait(_message.Message):
     def __init__(self, brokers: _Optional[int] = ..., needed_brokers: _Optional[int] = ...) -> None: ...
 
 class Broker(_message.Message):
-    __slots__ = ("id", "endpoint", "rack", "fenced", "epoch", "stopping", "draining", "replica_count", "leader_count", "drain_nowhere_to_go", "drain_offline", "drain_waiting", "kafka_endpoints")
+    __slots__ = ("id", "endpoint", "rack", "fenced", "epoch", "stopping", "draining", "replica_count", "leader_count", "drain_nowhere_to_go", "drain_offline", "drain_waiting", "kafka_endpoints", "drain_no_room", "drain_deleted")
     ID_FIELD_NUMBER: _ClassVar[int]
     ENDPOINT_FIELD_NUMBER: _ClassVar[int]
     RACK_FIELD_NUMBER: _ClassVar[int]
@@ -136,6 +143,8 @@ class Broker(_message.Message):
     DRAIN_OFFLINE_FIELD_NUMBER: _ClassVar[int]
     DRAIN_WAITING_FIELD_NUMBER: _ClassVar[int]
     KAFKA_ENDPOINTS_FIELD_NUMBER: _ClassVar[int]
+    DRAIN_NO_ROOM_FIELD_NUMBER: _ClassVar[int]
+    DRAIN_DELETED_FIELD_NUMBER: _ClassVar[int]
     id: int
     endpoint: str
     rack: str
@@ -149,7 +158,9 @@ class Broker(_message.Message):
     drain_offline: int
     drain_waiting: int
     kafka_endpoints: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, id: _Optional[int] = ..., endpoint: _Optional[str] = ..., rack: _Optional[str] = ..., fenced: bool = ..., epoch: _Optional[int] = ..., stopping: bool = ..., draining: bool = ..., replica_count: _Optional[int] = ..., leader_count: _Optional[int] = ..., drain_nowhere_to_go: _Optional[int] = ..., drain_offline: _Optional[int] = ..., drain_waiting: _Optional[int] = ..., kafka_endpoints: _Optional[_Iterable[str]] = ...) -> None: ...
+    drain_no_room: int
+    drain_deleted: int
+    def __init__(self, id: _Optional[int] = ..., endpoint: _Optional[str] = ..., rack: _Optional[str] = ..., fenced: _Optional[bool] = ..., epoch: _Optional[int] = ..., stopping: _Optional[bool] = ..., draining: _Optional[bool] = ..., replica_count: _Optional[int] = ..., leader_count: _Optional[int] = ..., drain_nowhere_to_go: _Optional[int] = ..., drain_offline: _Optional[int] = ..., drain_waiting: _Optional[int] = ..., kafka_endpoints: _Optional[_Iterable[str]] = ..., drain_no_room: _Optional[int] = ..., drain_deleted: _Optional[int] = ...) -> None: ...
 
 class Coordinator(_message.Message):
     __slots__ = ("id", "endpoint", "rack", "fenced", "stopping", "epoch", "shard_count")
@@ -167,7 +178,7 @@ class Coordinator(_message.Message):
     stopping: bool
     epoch: int
     shard_count: int
-    def __init__(self, id: _Optional[int] = ..., endpoint: _Optional[str] = ..., rack: _Optional[str] = ..., fenced: bool = ..., stopping: bool = ..., epoch: _Optional[int] = ..., shard_count: _Optional[int] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., endpoint: _Optional[str] = ..., rack: _Optional[str] = ..., fenced: _Optional[bool] = ..., stopping: _Optional[bool] = ..., epoch: _Optional[int] = ..., shard_count: _Optional[int] = ...) -> None: ...
 
 class Controller(_message.Message):
     __slots__ = ("id", "voter", "endpoint", "silent")
@@ -179,7 +190,7 @@ class Controller(_message.Message):
     voter: bool
     endpoint: str
     silent: bool
-    def __init__(self, id: _Optional[int] = ..., voter: bool = ..., endpoint: _Optional[str] = ..., silent: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., voter: _Optional[bool] = ..., endpoint: _Optional[str] = ..., silent: _Optional[bool] = ...) -> None: ...
 
 class DescribeBrokerRequest(_message.Message):
     __slots__ = ()
@@ -233,7 +244,7 @@ class DescribeUsageRequest(_message.Message):
     INCLUDE_BROKERS_FIELD_NUMBER: _ClassVar[int]
     topics: _containers.RepeatedScalarFieldContainer[str]
     include_brokers: bool
-    def __init__(self, topics: _Optional[_Iterable[str]] = ..., include_brokers: bool = ...) -> None: ...
+    def __init__(self, topics: _Optional[_Iterable[str]] = ..., include_brokers: _Optional[bool] = ...) -> None: ...
 
 class DescribeUsageResponse(_message.Message):
     __slots__ = ("brokers",)
@@ -301,7 +312,7 @@ class MetadataResponse(_message.Message):
     brokers: _containers.RepeatedCompositeFieldContainer[Broker]
     topics: _containers.RepeatedCompositeFieldContainer[_admin_pb2.DescribeTopicResult]
     maybe_outdated: bool
-    def __init__(self, cluster_id: _Optional[str] = ..., version: _Optional[int] = ..., brokers: _Optional[_Iterable[_Union[Broker, _Mapping]]] = ..., topics: _Optional[_Iterable[_Union[_admin_pb2.DescribeTopicResult, _Mapping]]] = ..., maybe_outdated: bool = ...) -> None: ...
+    def __init__(self, cluster_id: _Optional[str] = ..., version: _Optional[int] = ..., brokers: _Optional[_Iterable[_Union[Broker, _Mapping]]] = ..., topics: _Optional[_Iterable[_Union[_admin_pb2.DescribeTopicResult, _Mapping]]] = ..., maybe_outdated: _Optional[bool] = ...) -> None: ...
 
 class WatchMetadataRequest(_message.Message):
     __slots__ = ("topics",)

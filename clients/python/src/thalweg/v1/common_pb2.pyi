@@ -2,7 +2,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -82,6 +83,7 @@ class ErrorCode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ERROR_CODE_OFFSET_CONFLICT: _ClassVar[ErrorCode]
     ERROR_CODE_DELAY_LIMIT_REACHED: _ClassVar[ErrorCode]
     ERROR_CODE_FORCE_REQUIRED: _ClassVar[ErrorCode]
+    ERROR_CODE_RECORD_NOT_PENDING: _ClassVar[ErrorCode]
 
 class Compression(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -184,6 +186,7 @@ ERROR_CODE_INVALID_RECORD: ErrorCode
 ERROR_CODE_OFFSET_CONFLICT: ErrorCode
 ERROR_CODE_DELAY_LIMIT_REACHED: ErrorCode
 ERROR_CODE_FORCE_REQUIRED: ErrorCode
+ERROR_CODE_RECORD_NOT_PENDING: ErrorCode
 COMPRESSION_UNSPECIFIED: Compression
 COMPRESSION_NONE: Compression
 COMPRESSION_GZIP: Compression
@@ -223,7 +226,7 @@ class Error(_message.Message):
     record_index: int
     end_offset: int
     may_fit_later: bool
-    def __init__(self, code: _Optional[_Union[ErrorCode, str]] = ..., message: _Optional[str] = ..., field: _Optional[str] = ..., retriable: bool = ..., not_leader: _Optional[_Union[NotLeader, _Mapping]] = ..., offset_range: _Optional[_Union[OffsetRange, _Mapping]] = ..., coordinator: _Optional[_Union[GroupCoordinator, _Mapping]] = ..., record_index: _Optional[int] = ..., end_offset: _Optional[int] = ..., may_fit_later: bool = ...) -> None: ...
+    def __init__(self, code: _Optional[_Union[ErrorCode, str]] = ..., message: _Optional[str] = ..., field: _Optional[str] = ..., retriable: _Optional[bool] = ..., not_leader: _Optional[_Union[NotLeader, _Mapping]] = ..., offset_range: _Optional[_Union[OffsetRange, _Mapping]] = ..., coordinator: _Optional[_Union[GroupCoordinator, _Mapping]] = ..., record_index: _Optional[int] = ..., end_offset: _Optional[int] = ..., may_fit_later: _Optional[bool] = ...) -> None: ...
 
 class FailedItems(_message.Message):
     __slots__ = ("failures",)

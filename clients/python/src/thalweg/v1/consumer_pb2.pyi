@@ -4,7 +4,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -61,7 +62,7 @@ RECORD_OUTCOME_ABORTED: RecordOutcome
 RECORD_OUTCOME_PENDING: RecordOutcome
 
 class FetchRequest(_message.Message):
-    __slots__ = ("partitions", "min_bytes", "max_wait_ms", "max_bytes", "isolation_level", "format", "routing", "rack")
+    __slots__ = ("partitions", "min_bytes", "max_wait_ms", "max_bytes", "isolation_level", "format", "routing", "rack", "with_redriven_jobs", "filter")
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     MIN_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
@@ -70,6 +71,8 @@ class FetchRequest(_message.Message):
     FORMAT_FIELD_NUMBER: _ClassVar[int]
     ROUTING_FIELD_NUMBER: _ClassVar[int]
     RACK_FIELD_NUMBER: _ClassVar[int]
+    WITH_REDRIVEN_JOBS_FIELD_NUMBER: _ClassVar[int]
+    FILTER_FIELD_NUMBER: _ClassVar[int]
     partitions: _containers.RepeatedCompositeFieldContainer[FetchPartition]
     min_bytes: int
     max_wait_ms: int
@@ -78,7 +81,9 @@ class FetchRequest(_message.Message):
     format: RecordFormat
     routing: _common_pb2.Routing
     rack: str
-    def __init__(self, partitions: _Optional[_Iterable[_Union[FetchPartition, _Mapping]]] = ..., min_bytes: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., max_bytes: _Optional[int] = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., format: _Optional[_Union[RecordFormat, str]] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ..., rack: _Optional[str] = ...) -> None: ...
+    with_redriven_jobs: bool
+    filter: str
+    def __init__(self, partitions: _Optional[_Iterable[_Union[FetchPartition, _Mapping]]] = ..., min_bytes: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., max_bytes: _Optional[int] = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., format: _Optional[_Union[RecordFormat, str]] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ..., rack: _Optional[str] = ..., with_redriven_jobs: _Optional[bool] = ..., filter: _Optional[str] = ...) -> None: ...
 
 class FetchPartition(_message.Message):
     __slots__ = ("topic", "partition", "offset", "max_bytes", "current_leader_epoch", "last_leader_epoch", "topic_id", "accepts_follower")
@@ -98,13 +103,15 @@ class FetchPartition(_message.Message):
     last_leader_epoch: int
     topic_id: bytes
     accepts_follower: bool
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., max_bytes: _Optional[int] = ..., current_leader_epoch: _Optional[int] = ..., last_leader_epoch: _Optional[int] = ..., topic_id: _Optional[bytes] = ..., accepts_follower: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., max_bytes: _Optional[int] = ..., current_leader_epoch: _Optional[int] = ..., last_leader_epoch: _Optional[int] = ..., topic_id: _Optional[bytes] = ..., accepts_follower: _Optional[bool] = ...) -> None: ...
 
 class FetchResponse(_message.Message):
-    __slots__ = ("partitions",)
+    __slots__ = ("partitions", "is_filtered")
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    IS_FILTERED_FIELD_NUMBER: _ClassVar[int]
     partitions: _containers.RepeatedCompositeFieldContainer[PartitionData]
-    def __init__(self, partitions: _Optional[_Iterable[_Union[PartitionData, _Mapping]]] = ...) -> None: ...
+    is_filtered: bool
+    def __init__(self, partitions: _Optional[_Iterable[_Union[PartitionData, _Mapping]]] = ..., is_filtered: _Optional[bool] = ...) -> None: ...
 
 class PartitionData(_message.Message):
     __slots__ = ("topic", "partition", "next_offset", "high_watermark", "last_stable_offset", "log_start_offset", "tag", "error", "records", "record_batches", "last_leader_epoch", "skipped", "lost")
@@ -174,7 +181,7 @@ class FetchStreamStart(_message.Message):
     routing: _common_pb2.Routing
     report_failures: bool
     offsets_only: bool
-    def __init__(self, format: _Optional[_Union[RecordFormat, str]] = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., max_chunk_bytes: _Optional[int] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ..., report_failures: bool = ..., offsets_only: bool = ...) -> None: ...
+    def __init__(self, format: _Optional[_Union[RecordFormat, str]] = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., max_chunk_bytes: _Optional[int] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ..., report_failures: _Optional[bool] = ..., offsets_only: _Optional[bool] = ...) -> None: ...
 
 class FetchStreamAssign(_message.Message):
     __slots__ = ("partitions", "rack")
@@ -200,7 +207,7 @@ class FetchStreamPartition(_message.Message):
     last_leader_epoch: int
     topic_id: bytes
     accepts_follower: bool
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., tag: _Optional[int] = ..., last_leader_epoch: _Optional[int] = ..., topic_id: _Optional[bytes] = ..., accepts_follower: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., tag: _Optional[int] = ..., last_leader_epoch: _Optional[int] = ..., topic_id: _Optional[bytes] = ..., accepts_follower: _Optional[bool] = ...) -> None: ...
 
 class FetchStreamUnassign(_message.Message):
     __slots__ = ("partitions",)
@@ -231,7 +238,7 @@ class FetchStreamResponse(_message.Message):
     def __init__(self, data: _Optional[_Union[PartitionData, _Mapping]] = ...) -> None: ...
 
 class TailRequest(_message.Message):
-    __slots__ = ("topic", "partitions", "start", "offset", "timestamp_ms", "max_records", "until_end", "isolation_level", "position", "report_position")
+    __slots__ = ("topic", "partitions", "start", "offset", "timestamp_ms", "max_records", "until_end", "isolation_level", "position", "report_position", "filter", "decode", "iso_times")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     START_FIELD_NUMBER: _ClassVar[int]
@@ -242,6 +249,9 @@ class TailRequest(_message.Message):
     ISOLATION_LEVEL_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     REPORT_POSITION_FIELD_NUMBER: _ClassVar[int]
+    FILTER_FIELD_NUMBER: _ClassVar[int]
+    DECODE_FIELD_NUMBER: _ClassVar[int]
+    ISO_TIMES_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partitions: _containers.RepeatedScalarFieldContainer[int]
     start: TailStart
@@ -252,7 +262,10 @@ class TailRequest(_message.Message):
     isolation_level: _common_pb2.IsolationLevel
     position: TailPosition
     report_position: bool
-    def __init__(self, topic: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., start: _Optional[_Union[TailStart, str]] = ..., offset: _Optional[int] = ..., timestamp_ms: _Optional[int] = ..., max_records: _Optional[int] = ..., until_end: bool = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., position: _Optional[_Union[TailPosition, _Mapping]] = ..., report_position: bool = ...) -> None: ...
+    filter: str
+    decode: bool
+    iso_times: bool
+    def __init__(self, topic: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., start: _Optional[_Union[TailStart, str]] = ..., offset: _Optional[int] = ..., timestamp_ms: _Optional[int] = ..., max_records: _Optional[int] = ..., until_end: _Optional[bool] = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., position: _Optional[_Union[TailPosition, _Mapping]] = ..., report_position: _Optional[bool] = ..., filter: _Optional[str] = ..., decode: _Optional[bool] = ..., iso_times: _Optional[bool] = ...) -> None: ...
 
 class TailPosition(_message.Message):
     __slots__ = ("offsets", "topic_id")
@@ -270,18 +283,20 @@ class TailPosition(_message.Message):
     def __init__(self, offsets: _Optional[_Mapping[int, int]] = ..., topic_id: _Optional[bytes] = ...) -> None: ...
 
 class TailResponse(_message.Message):
-    __slots__ = ("partition", "records", "high_watermark", "skipped", "position")
+    __slots__ = ("partition", "records", "high_watermark", "skipped", "position", "next_offset")
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     HIGH_WATERMARK_FIELD_NUMBER: _ClassVar[int]
     SKIPPED_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
+    NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
     partition: int
     records: _containers.RepeatedCompositeFieldContainer[_common_pb2.Record]
     high_watermark: int
     skipped: SkippedRecords
     position: TailPosition
-    def __init__(self, partition: _Optional[int] = ..., records: _Optional[_Iterable[_Union[_common_pb2.Record, _Mapping]]] = ..., high_watermark: _Optional[int] = ..., skipped: _Optional[_Union[SkippedRecords, _Mapping]] = ..., position: _Optional[_Union[TailPosition, _Mapping]] = ...) -> None: ...
+    next_offset: int
+    def __init__(self, partition: _Optional[int] = ..., records: _Optional[_Iterable[_Union[_common_pb2.Record, _Mapping]]] = ..., high_watermark: _Optional[int] = ..., skipped: _Optional[_Union[SkippedRecords, _Mapping]] = ..., position: _Optional[_Union[TailPosition, _Mapping]] = ..., next_offset: _Optional[int] = ...) -> None: ...
 
 class ListOffsetsRequest(_message.Message):
     __slots__ = ("partitions", "isolation_level", "routing")
@@ -318,7 +333,7 @@ class ListOffsetsResponse(_message.Message):
     def __init__(self, results: _Optional[_Iterable[_Union[ListOffsetsResult, _Mapping]]] = ...) -> None: ...
 
 class ListOffsetsResult(_message.Message):
-    __slots__ = ("topic", "partition", "offset", "timestamp_ms", "leader_epoch", "error", "log_start_offset", "log_bytes", "total_bytes")
+    __slots__ = ("topic", "partition", "offset", "timestamp_ms", "leader_epoch", "error", "log_start_offset", "log_bytes", "total_bytes", "acknowledged_end_offset", "has_deleted_message_ids")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -328,6 +343,8 @@ class ListOffsetsResult(_message.Message):
     LOG_START_OFFSET_FIELD_NUMBER: _ClassVar[int]
     LOG_BYTES_FIELD_NUMBER: _ClassVar[int]
     TOTAL_BYTES_FIELD_NUMBER: _ClassVar[int]
+    ACKNOWLEDGED_END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    HAS_DELETED_MESSAGE_IDS_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     offset: int
@@ -337,7 +354,9 @@ class ListOffsetsResult(_message.Message):
     log_start_offset: int
     log_bytes: int
     total_bytes: int
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., timestamp_ms: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., log_start_offset: _Optional[int] = ..., log_bytes: _Optional[int] = ..., total_bytes: _Optional[int] = ...) -> None: ...
+    acknowledged_end_offset: int
+    has_deleted_message_ids: bool
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., timestamp_ms: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., log_start_offset: _Optional[int] = ..., log_bytes: _Optional[int] = ..., total_bytes: _Optional[int] = ..., acknowledged_end_offset: _Optional[int] = ..., has_deleted_message_ids: _Optional[bool] = ...) -> None: ...
 
 class SearchRequest(_message.Message):
     __slots__ = ("topic", "topic_id", "ranges", "filter", "backwards", "isolation_level", "max_records", "max_bytes", "max_searched_bytes", "max_time_ms", "decode", "iso_times")
@@ -365,7 +384,7 @@ class SearchRequest(_message.Message):
     max_time_ms: int
     decode: bool
     iso_times: bool
-    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., ranges: _Optional[_Iterable[_Union[SearchRange, _Mapping]]] = ..., filter: _Optional[str] = ..., backwards: bool = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., max_searched_bytes: _Optional[int] = ..., max_time_ms: _Optional[int] = ..., decode: bool = ..., iso_times: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., ranges: _Optional[_Iterable[_Union[SearchRange, _Mapping]]] = ..., filter: _Optional[str] = ..., backwards: _Optional[bool] = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., max_searched_bytes: _Optional[int] = ..., max_time_ms: _Optional[int] = ..., decode: _Optional[bool] = ..., iso_times: _Optional[bool] = ...) -> None: ...
 
 class SearchRange(_message.Message):
     __slots__ = ("partition", "first_offset", "end_offset")

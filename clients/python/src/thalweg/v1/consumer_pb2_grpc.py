@@ -5,7 +5,7 @@ import warnings
 
 from thalweg.v1 import consumer_pb2 as thalweg_dot_v1_dot_consumer__pb2
 
-GRPC_GENERATED_VERSION = '1.71.2'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in thalweg/v1/consumer_pb2_grpc.py depends on'
+        + ' but the generated code in thalweg/v1/consumer_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class ConsumerServiceStub(object):
+class ConsumerServiceStub:
     """Reads records from partitions. The caller keeps the offsets.
     """
 
@@ -62,7 +62,7 @@ class ConsumerServiceStub(object):
                 _registered_method=True)
 
 
-class ConsumerServiceServicer(object):
+class ConsumerServiceServicer:
     """Reads records from partitions. The caller keeps the offsets.
     """
 
@@ -147,7 +147,7 @@ def add_ConsumerServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class ConsumerService(object):
+class ConsumerService:
     """Reads records from partitions. The caller keeps the offsets.
     """
 

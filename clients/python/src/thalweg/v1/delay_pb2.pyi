@@ -2,7 +2,8 @@ from thalweg.v1 import common_pb2 as _common_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -13,10 +14,12 @@ class DescribeDelaysRequest(_message.Message):
     def __init__(self, topic: _Optional[str] = ...) -> None: ...
 
 class DescribeDelaysResponse(_message.Message):
-    __slots__ = ("topics",)
+    __slots__ = ("topics", "has_message_ids")
     TOPICS_FIELD_NUMBER: _ClassVar[int]
+    HAS_MESSAGE_IDS_FIELD_NUMBER: _ClassVar[int]
     topics: _containers.RepeatedCompositeFieldContainer[TopicDelays]
-    def __init__(self, topics: _Optional[_Iterable[_Union[TopicDelays, _Mapping]]] = ...) -> None: ...
+    has_message_ids: bool
+    def __init__(self, topics: _Optional[_Iterable[_Union[TopicDelays, _Mapping]]] = ..., has_message_ids: _Optional[bool] = ...) -> None: ...
 
 class TopicDelays(_message.Message):
     __slots__ = ("topic", "records", "bytes", "next_due_ms", "lateness_ms", "undeliverable_records")
@@ -70,7 +73,7 @@ class DelayedRecord(_message.Message):
     stored_ms: int
     record: _common_pb2.Record
     undeliverable: bool
-    def __init__(self, id: _Optional[str] = ..., partition: _Optional[int] = ..., due_ms: _Optional[int] = ..., stored_ms: _Optional[int] = ..., record: _Optional[_Union[_common_pb2.Record, _Mapping]] = ..., undeliverable: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., partition: _Optional[int] = ..., due_ms: _Optional[int] = ..., stored_ms: _Optional[int] = ..., record: _Optional[_Union[_common_pb2.Record, _Mapping]] = ..., undeliverable: _Optional[bool] = ...) -> None: ...
 
 class CancelDelayedRecordsRequest(_message.Message):
     __slots__ = ("topic", "ids", "all", "undeliverable", "partition")
@@ -84,15 +87,19 @@ class CancelDelayedRecordsRequest(_message.Message):
     all: bool
     undeliverable: bool
     partition: int
-    def __init__(self, topic: _Optional[str] = ..., ids: _Optional[_Iterable[str]] = ..., all: bool = ..., undeliverable: bool = ..., partition: _Optional[int] = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., ids: _Optional[_Iterable[str]] = ..., all: _Optional[bool] = ..., undeliverable: _Optional[bool] = ..., partition: _Optional[int] = ...) -> None: ...
 
 class CancelDelayedRecordsResponse(_message.Message):
-    __slots__ = ("cancelled", "too_late")
+    __slots__ = ("cancelled", "too_late", "missing_ids", "error")
     CANCELLED_FIELD_NUMBER: _ClassVar[int]
     TOO_LATE_FIELD_NUMBER: _ClassVar[int]
+    MISSING_IDS_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
     cancelled: int
     too_late: int
-    def __init__(self, cancelled: _Optional[int] = ..., too_late: _Optional[int] = ...) -> None: ...
+    missing_ids: _containers.RepeatedScalarFieldContainer[str]
+    error: _common_pb2.Error
+    def __init__(self, cancelled: _Optional[int] = ..., too_late: _Optional[int] = ..., missing_ids: _Optional[_Iterable[str]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
 
 class RescheduleDelayedRecordsRequest(_message.Message):
     __slots__ = ("topic", "ids", "partition", "after_ms", "at_ms")
@@ -109,11 +116,15 @@ class RescheduleDelayedRecordsRequest(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., ids: _Optional[_Iterable[str]] = ..., partition: _Optional[int] = ..., after_ms: _Optional[int] = ..., at_ms: _Optional[int] = ...) -> None: ...
 
 class RescheduleDelayedRecordsResponse(_message.Message):
-    __slots__ = ("rescheduled", "too_late", "due_ms")
+    __slots__ = ("rescheduled", "too_late", "due_ms", "missing_ids", "error")
     RESCHEDULED_FIELD_NUMBER: _ClassVar[int]
     TOO_LATE_FIELD_NUMBER: _ClassVar[int]
     DUE_MS_FIELD_NUMBER: _ClassVar[int]
+    MISSING_IDS_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
     rescheduled: int
     too_late: int
     due_ms: int
-    def __init__(self, rescheduled: _Optional[int] = ..., too_late: _Optional[int] = ..., due_ms: _Optional[int] = ...) -> None: ...
+    missing_ids: _containers.RepeatedScalarFieldContainer[str]
+    error: _common_pb2.Error
+    def __init__(self, rescheduled: _Optional[int] = ..., too_late: _Optional[int] = ..., due_ms: _Optional[int] = ..., missing_ids: _Optional[_Iterable[str]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...

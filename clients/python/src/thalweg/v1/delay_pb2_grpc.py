@@ -5,7 +5,7 @@ import warnings
 
 from thalweg.v1 import delay_pb2 as thalweg_dot_v1_dot_delay__pb2
 
-GRPC_GENERATED_VERSION = '1.71.2'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in thalweg/v1/delay_pb2_grpc.py depends on'
+        + ' but the generated code in thalweg/v1/delay_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class DelayServiceStub(object):
+class DelayServiceStub:
     """Delayed records. A write with `delay` stores its records outside of their topic. Each is appended to its partition
     once, when it is due, with that time as its timestamp. It gets the headers `thalweg-delay-id`, `thalweg-due-ms` and
     `thalweg-timestamp-ms` (its producer's timestamp). A partition gets its records in the order of their times, and
@@ -63,7 +63,7 @@ class DelayServiceStub(object):
                 _registered_method=True)
 
 
-class DelayServiceServicer(object):
+class DelayServiceServicer:
     """Delayed records. A write with `delay` stores its records outside of their topic. Each is appended to its partition
     once, when it is due, with that time as its timestamp. It gets the headers `thalweg-delay-id`, `thalweg-due-ms` and
     `thalweg-timestamp-ms` (its producer's timestamp). A partition gets its records in the order of their times, and
@@ -91,7 +91,8 @@ class DelayServiceServicer(object):
     def CancelDelayedRecords(self, request, context):
         """Removes records that wait. Those that the answer counts as cancelled are never appended. After an error some may be
         cancelled, and the call can be repeated. Needs the right to write to the topic, or with `all` the right to delete it.
-        Errors: INCOMPATIBLE_FEATURE_LEVEL.
+        Errors: RECORD_NOT_PENDING if an id matches no waiting record, or the delivery of a
+        record has begun. The other records are then cancelled. A repeated call gets this error too.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -100,7 +101,8 @@ class DelayServiceServicer(object):
     def RescheduleDelayedRecords(self, request, context):
         """Gives waiting records a new time. The records of one partition move atomically, and keep their order. After an
         error some partitions may be done, and the call can be repeated. Needs the right to write to the topic.
-        Errors: UNKNOWN_TOPIC, INCOMPATIBLE_FEATURE_LEVEL, CONCURRENT_TRANSACTIONS while a record's transaction is open.
+        Errors: UNKNOWN_TOPIC, CONCURRENT_TRANSACTIONS while a record's transaction is open;
+        RECORD_NOT_PENDING as for a cancellation.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -137,7 +139,7 @@ def add_DelayServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class DelayService(object):
+class DelayService:
     """Delayed records. A write with `delay` stores its records outside of their topic. Each is appended to its partition
     once, when it is due, with that time as its timestamp. It gets the headers `thalweg-delay-id`, `thalweg-due-ms` and
     `thalweg-timestamp-ms` (its producer's timestamp). A partition gets its records in the order of their times, and

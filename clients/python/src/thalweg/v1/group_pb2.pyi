@@ -4,7 +4,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -318,7 +319,7 @@ class PollResponse(_message.Message):
     def __init__(self, partitions: _Optional[_Iterable[_Union[_consumer_pb2.PartitionData, _Mapping]]] = ..., cursor: _Optional[bytes] = ..., member_epoch: _Optional[int] = ..., assigned: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., revoking: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., lost: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., partition_count: _Optional[int] = ..., skipped: _Optional[_Iterable[_Union[_consumer_pb2.SkippedRecords, _Mapping]]] = ...) -> None: ...
 
 class HeartbeatRequest(_message.Message):
-    __slots__ = ("group_id", "member_id", "member_epoch", "instance_id", "subscription", "has", "client_id", "session_timeout_ms", "rebalance_timeout_ms", "max_wait_ms", "leaving_epoch", "heard_step", "join_life", "join_attempt")
+    __slots__ = ("group_id", "member_id", "member_epoch", "instance_id", "subscription", "has", "client_id", "session_timeout_ms", "rebalance_timeout_ms", "max_wait_ms", "leaving_epoch", "heard_step", "join_life", "join_attempt", "applies_filter")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_EPOCH_FIELD_NUMBER: _ClassVar[int]
@@ -333,6 +334,7 @@ class HeartbeatRequest(_message.Message):
     HEARD_STEP_FIELD_NUMBER: _ClassVar[int]
     JOIN_LIFE_FIELD_NUMBER: _ClassVar[int]
     JOIN_ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    APPLIES_FILTER_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     member_id: str
     member_epoch: int
@@ -347,7 +349,8 @@ class HeartbeatRequest(_message.Message):
     heard_step: int
     join_life: int
     join_attempt: int
-    def __init__(self, group_id: _Optional[str] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., instance_id: _Optional[str] = ..., subscription: _Optional[_Union[GroupSubscription, _Mapping]] = ..., has: _Optional[_Union[AssignedPartitions, _Mapping]] = ..., client_id: _Optional[str] = ..., session_timeout_ms: _Optional[int] = ..., rebalance_timeout_ms: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., leaving_epoch: _Optional[int] = ..., heard_step: _Optional[int] = ..., join_life: _Optional[int] = ..., join_attempt: _Optional[int] = ...) -> None: ...
+    applies_filter: bool
+    def __init__(self, group_id: _Optional[str] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., instance_id: _Optional[str] = ..., subscription: _Optional[_Union[GroupSubscription, _Mapping]] = ..., has: _Optional[_Union[AssignedPartitions, _Mapping]] = ..., client_id: _Optional[str] = ..., session_timeout_ms: _Optional[int] = ..., rebalance_timeout_ms: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., leaving_epoch: _Optional[int] = ..., heard_step: _Optional[int] = ..., join_life: _Optional[int] = ..., join_attempt: _Optional[int] = ..., applies_filter: _Optional[bool] = ...) -> None: ...
 
 class AssignedPartitions(_message.Message):
     __slots__ = ("topics",)
@@ -356,18 +359,20 @@ class AssignedPartitions(_message.Message):
     def __init__(self, topics: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ...) -> None: ...
 
 class HeartbeatResponse(_message.Message):
-    __slots__ = ("member_epoch", "assignment", "heartbeat_interval_ms", "assignment_step", "session_timeout_ms")
+    __slots__ = ("member_epoch", "assignment", "heartbeat_interval_ms", "assignment_step", "session_timeout_ms", "filter")
     MEMBER_EPOCH_FIELD_NUMBER: _ClassVar[int]
     ASSIGNMENT_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
     ASSIGNMENT_STEP_FIELD_NUMBER: _ClassVar[int]
     SESSION_TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    FILTER_FIELD_NUMBER: _ClassVar[int]
     member_epoch: int
     assignment: AssignedPartitions
     heartbeat_interval_ms: int
     assignment_step: int
     session_timeout_ms: int
-    def __init__(self, member_epoch: _Optional[int] = ..., assignment: _Optional[_Union[AssignedPartitions, _Mapping]] = ..., heartbeat_interval_ms: _Optional[int] = ..., assignment_step: _Optional[int] = ..., session_timeout_ms: _Optional[int] = ...) -> None: ...
+    filter: str
+    def __init__(self, member_epoch: _Optional[int] = ..., assignment: _Optional[_Union[AssignedPartitions, _Mapping]] = ..., heartbeat_interval_ms: _Optional[int] = ..., assignment_step: _Optional[int] = ..., session_timeout_ms: _Optional[int] = ..., filter: _Optional[str] = ...) -> None: ...
 
 class LeaveRequest(_message.Message):
     __slots__ = ("group_id", "member_id", "instance_id", "for_now", "leaving_epoch")
@@ -381,7 +386,7 @@ class LeaveRequest(_message.Message):
     instance_id: str
     for_now: bool
     leaving_epoch: int
-    def __init__(self, group_id: _Optional[str] = ..., member_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., for_now: bool = ..., leaving_epoch: _Optional[int] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[str] = ..., member_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., for_now: _Optional[bool] = ..., leaving_epoch: _Optional[int] = ...) -> None: ...
 
 class LeaveResponse(_message.Message):
     __slots__ = ()
@@ -451,7 +456,7 @@ class FetchOffsetsRequest(_message.Message):
     member_epoch: int
     topics: _containers.RepeatedCompositeFieldContainer[TopicPartitions]
     require_stable: bool
-    def __init__(self, group_id: _Optional[str] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., topics: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., require_stable: bool = ...) -> None: ...
+    def __init__(self, group_id: _Optional[str] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., topics: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., require_stable: _Optional[bool] = ...) -> None: ...
 
 class FetchOffsetsResponse(_message.Message):
     __slots__ = ("offsets",)
@@ -491,7 +496,7 @@ class ListGroupsRequest(_message.Message):
     page_size: int
     page_token: str
     kinds: _containers.RepeatedScalarFieldContainer[GroupKind]
-    def __init__(self, states: _Optional[_Iterable[_Union[GroupState, str]]] = ..., allow_partial: bool = ..., topic: _Optional[str] = ..., id_contains: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., kinds: _Optional[_Iterable[_Union[GroupKind, str]]] = ...) -> None: ...
+    def __init__(self, states: _Optional[_Iterable[_Union[GroupState, str]]] = ..., allow_partial: _Optional[bool] = ..., topic: _Optional[str] = ..., id_contains: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., kinds: _Optional[_Iterable[_Union[GroupKind, str]]] = ...) -> None: ...
 
 class ListGroupsResponse(_message.Message):
     __slots__ = ("groups", "missing_shards", "next_page_token")
@@ -540,7 +545,7 @@ class GroupResult(_message.Message):
     def __init__(self, group_id: _Optional[str] = ..., group: _Optional[_Union[GroupDescription, _Mapping]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
 
 class GroupDescription(_message.Message):
-    __slots__ = ("group_id", "state", "group_epoch", "assignment_epoch", "assignor", "coordinator_id", "coordinator_endpoint", "members", "partitions", "protocol_type", "uncommitted", "never_joined")
+    __slots__ = ("group_id", "state", "group_epoch", "assignment_epoch", "assignor", "coordinator_id", "coordinator_endpoint", "members", "partitions", "protocol_type", "uncommitted", "never_joined", "filter", "has_hidden_topics")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     GROUP_EPOCH_FIELD_NUMBER: _ClassVar[int]
@@ -553,6 +558,8 @@ class GroupDescription(_message.Message):
     PROTOCOL_TYPE_FIELD_NUMBER: _ClassVar[int]
     UNCOMMITTED_FIELD_NUMBER: _ClassVar[int]
     NEVER_JOINED_FIELD_NUMBER: _ClassVar[int]
+    FILTER_FIELD_NUMBER: _ClassVar[int]
+    HAS_HIDDEN_TOPICS_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     state: GroupState
     group_epoch: int
@@ -565,7 +572,9 @@ class GroupDescription(_message.Message):
     protocol_type: str
     uncommitted: _containers.RepeatedCompositeFieldContainer[UncommittedPartitions]
     never_joined: bool
-    def __init__(self, group_id: _Optional[str] = ..., state: _Optional[_Union[GroupState, str]] = ..., group_epoch: _Optional[int] = ..., assignment_epoch: _Optional[int] = ..., assignor: _Optional[str] = ..., coordinator_id: _Optional[int] = ..., coordinator_endpoint: _Optional[str] = ..., members: _Optional[_Iterable[_Union[GroupMember, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[GroupPartition, _Mapping]]] = ..., protocol_type: _Optional[str] = ..., uncommitted: _Optional[_Iterable[_Union[UncommittedPartitions, _Mapping]]] = ..., never_joined: bool = ...) -> None: ...
+    filter: str
+    has_hidden_topics: bool
+    def __init__(self, group_id: _Optional[str] = ..., state: _Optional[_Union[GroupState, str]] = ..., group_epoch: _Optional[int] = ..., assignment_epoch: _Optional[int] = ..., assignor: _Optional[str] = ..., coordinator_id: _Optional[int] = ..., coordinator_endpoint: _Optional[str] = ..., members: _Optional[_Iterable[_Union[GroupMember, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[GroupPartition, _Mapping]]] = ..., protocol_type: _Optional[str] = ..., uncommitted: _Optional[_Iterable[_Union[UncommittedPartitions, _Mapping]]] = ..., never_joined: _Optional[bool] = ..., filter: _Optional[str] = ..., has_hidden_topics: _Optional[bool] = ...) -> None: ...
 
 class UncommittedPartitions(_message.Message):
     __slots__ = ("topic", "partitions", "records")
@@ -601,7 +610,7 @@ class GroupMember(_message.Message):
     subscription_truncated: bool
     classic_metadata: bytes
     classic_assignment: bytes
-    def __init__(self, member_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., client_id: _Optional[str] = ..., host: _Optional[str] = ..., member_epoch: _Optional[int] = ..., subscription: _Optional[_Union[GroupSubscription, _Mapping]] = ..., assigned: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., target: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., subscription_truncated: bool = ..., classic_metadata: _Optional[bytes] = ..., classic_assignment: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, member_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., client_id: _Optional[str] = ..., host: _Optional[str] = ..., member_epoch: _Optional[int] = ..., subscription: _Optional[_Union[GroupSubscription, _Mapping]] = ..., assigned: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., target: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., subscription_truncated: _Optional[bool] = ..., classic_metadata: _Optional[bytes] = ..., classic_assignment: _Optional[bytes] = ...) -> None: ...
 
 class GroupPartition(_message.Message):
     __slots__ = ("topic", "partition", "committed_offset", "log_end_offset", "lag", "member_id", "metadata", "committed_at_ms")
@@ -667,7 +676,7 @@ class ResetOffsetsRequest(_message.Message):
     offsets: NewOffsets
     dry_run: bool
     kind: GroupKind
-    def __init__(self, group_id: _Optional[str] = ..., topics: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., position: _Optional[_Union[_consumer_pb2.ListOffsetsPartition, _Mapping]] = ..., offset: _Optional[int] = ..., shift_by: _Optional[int] = ..., offsets: _Optional[_Union[NewOffsets, _Mapping]] = ..., dry_run: bool = ..., kind: _Optional[_Union[GroupKind, str]] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[str] = ..., topics: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., position: _Optional[_Union[_consumer_pb2.ListOffsetsPartition, _Mapping]] = ..., offset: _Optional[int] = ..., shift_by: _Optional[int] = ..., offsets: _Optional[_Union[NewOffsets, _Mapping]] = ..., dry_run: _Optional[bool] = ..., kind: _Optional[_Union[GroupKind, str]] = ...) -> None: ...
 
 class NewOffsets(_message.Message):
     __slots__ = ("offsets",)
@@ -706,3 +715,19 @@ class ResetResult(_message.Message):
     error: _common_pb2.Error
     open_transaction_offset: int
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., before: _Optional[int] = ..., after: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., open_transaction_offset: _Optional[int] = ...) -> None: ...
+
+class ConfigureGroupRequest(_message.Message):
+    __slots__ = ("group_id", "filter")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    FILTER_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    filter: str
+    def __init__(self, group_id: _Optional[str] = ..., filter: _Optional[str] = ...) -> None: ...
+
+class ConfigureGroupResponse(_message.Message):
+    __slots__ = ("filter", "offsets")
+    FILTER_FIELD_NUMBER: _ClassVar[int]
+    OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    filter: str
+    offsets: _containers.RepeatedCompositeFieldContainer[CommittedOffset]
+    def __init__(self, filter: _Optional[str] = ..., offsets: _Optional[_Iterable[_Union[CommittedOffset, _Mapping]]] = ...) -> None: ...

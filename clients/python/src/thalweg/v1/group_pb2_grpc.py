@@ -5,7 +5,7 @@ import warnings
 
 from thalweg.v1 import group_pb2 as thalweg_dot_v1_dot_group__pb2
 
-GRPC_GENERATED_VERSION = '1.71.2'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in thalweg/v1/group_pb2_grpc.py depends on'
+        + ' but the generated code in thalweg/v1/group_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class GroupServiceStub(object):
+class GroupServiceStub:
     """Consumer groups. The partitions of topics are shared among the members of a group, and the group's
     committed offsets are stored. Any broker accepts every call and forwards it to the coordinator of the
     group.
@@ -103,9 +103,14 @@ class GroupServiceStub(object):
                 request_serializer=thalweg_dot_v1_dot_group__pb2.ResetOffsetsRequest.SerializeToString,
                 response_deserializer=thalweg_dot_v1_dot_group__pb2.ResetOffsetsResponse.FromString,
                 _registered_method=True)
+        self.ConfigureGroup = channel.unary_unary(
+                '/thalweg.v1.GroupService/ConfigureGroup',
+                request_serializer=thalweg_dot_v1_dot_group__pb2.ConfigureGroupRequest.SerializeToString,
+                response_deserializer=thalweg_dot_v1_dot_group__pb2.ConfigureGroupResponse.FromString,
+                _registered_method=True)
 
 
-class GroupServiceServicer(object):
+class GroupServiceServicer:
     """Consumer groups. The partitions of topics are shared among the members of a group, and the group's
     committed offsets are stored. Any broker accepts every call and forwards it to the coordinator of the
     group.
@@ -177,7 +182,7 @@ class GroupServiceServicer(object):
         the offsets are durable.
         Errors: UNKNOWN_MEMBER, FENCED_MEMBER_EPOCH, FENCED_INSTANCE, GROUP_NOT_EMPTY, COORDINATOR_NOT_AVAILABLE.
         Errors of single partitions: STALE_MEMBER_EPOCH (not assigned to the member), INVALID_REQUEST (metadata
-        too long, negative offset), UNKNOWN_TOPIC.
+        too long, negative offset), OFFSET_OUT_OF_RANGE (beyond the partition's end), UNKNOWN_TOPIC.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -230,6 +235,14 @@ class GroupServiceServicer(object):
         """Changes the committed offsets of a group without members, or only shows the new offsets.
         Errors: GROUP_NOT_EMPTY, INVALID_REQUEST, UNKNOWN_TOPIC, UNKNOWN_GROUP (the request names no topics and
         the group has no offsets).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ConfigureGroup(self, request, context):
+        """Changes the filter of a group without members, or only returns it. A change creates the group if necessary.
+        Errors: GROUP_NOT_EMPTY, INVALID_REQUEST, UNKNOWN_GROUP, UNSTABLE_OFFSETS, UNSUPPORTED (feature level).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -298,6 +311,11 @@ def add_GroupServiceServicer_to_server(servicer, server):
                     request_deserializer=thalweg_dot_v1_dot_group__pb2.ResetOffsetsRequest.FromString,
                     response_serializer=thalweg_dot_v1_dot_group__pb2.ResetOffsetsResponse.SerializeToString,
             ),
+            'ConfigureGroup': grpc.unary_unary_rpc_method_handler(
+                    servicer.ConfigureGroup,
+                    request_deserializer=thalweg_dot_v1_dot_group__pb2.ConfigureGroupRequest.FromString,
+                    response_serializer=thalweg_dot_v1_dot_group__pb2.ConfigureGroupResponse.SerializeToString,
+            ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
             'thalweg.v1.GroupService', rpc_method_handlers)
@@ -306,7 +324,7 @@ def add_GroupServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class GroupService(object):
+class GroupService:
     """Consumer groups. The partitions of topics are shared among the members of a group, and the group's
     committed offsets are stored. Any broker accepts every call and forwards it to the coordinator of the
     group.
@@ -632,6 +650,33 @@ class GroupService(object):
             '/thalweg.v1.GroupService/ResetOffsets',
             thalweg_dot_v1_dot_group__pb2.ResetOffsetsRequest.SerializeToString,
             thalweg_dot_v1_dot_group__pb2.ResetOffsetsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ConfigureGroup(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/thalweg.v1.GroupService/ConfigureGroup',
+            thalweg_dot_v1_dot_group__pb2.ConfigureGroupRequest.SerializeToString,
+            thalweg_dot_v1_dot_group__pb2.ConfigureGroupResponse.FromString,
             options,
             channel_credentials,
             insecure,

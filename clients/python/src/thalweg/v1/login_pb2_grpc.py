@@ -5,7 +5,7 @@ import warnings
 
 from thalweg.v1 import login_pb2 as thalweg_dot_v1_dot_login__pb2
 
-GRPC_GENERATED_VERSION = '1.71.2'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in thalweg/v1/login_pb2_grpc.py depends on'
+        + ' but the generated code in thalweg/v1/login_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class LoginServiceStub(object):
+class LoginServiceStub:
     """Lets people log in. This is the only service that needs no credential. Any broker serves it. Use it with
     TLS only: without encryption, everyone on the way can read the password.
     """
@@ -48,7 +48,7 @@ class LoginServiceStub(object):
                 _registered_method=True)
 
 
-class LoginServiceServicer(object):
+class LoginServiceServicer:
     """Lets people log in. This is the only service that needs no credential. Any broker serves it. Use it with
     TLS only: without encryption, everyone on the way can read the password.
     """
@@ -94,7 +94,7 @@ def add_LoginServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class LoginService(object):
+class LoginService:
     """Lets people log in. This is the only service that needs no credential. Any broker serves it. Use it with
     TLS only: without encryption, everyone on the way can read the password.
     """

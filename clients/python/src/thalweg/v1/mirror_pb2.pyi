@@ -2,7 +2,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -39,7 +40,7 @@ class MirrorSource(_message.Message):
     sasl_mechanism: str
     user: str
     password: str
-    def __init__(self, bootstrap: _Optional[_Iterable[str]] = ..., tls: bool = ..., ca: _Optional[bytes] = ..., certificate: _Optional[bytes] = ..., key: _Optional[bytes] = ..., sasl_mechanism: _Optional[str] = ..., user: _Optional[str] = ..., password: _Optional[str] = ...) -> None: ...
+    def __init__(self, bootstrap: _Optional[_Iterable[str]] = ..., tls: _Optional[bool] = ..., ca: _Optional[bytes] = ..., certificate: _Optional[bytes] = ..., key: _Optional[bytes] = ..., sasl_mechanism: _Optional[str] = ..., user: _Optional[str] = ..., password: _Optional[str] = ...) -> None: ...
 
 class MirrorSettings(_message.Message):
     __slots__ = ("topics", "excluded_topics", "groups", "without_schemas", "schemas_topic", "with_access_rules", "max_bytes_per_second", "replication_factor", "configs")
@@ -68,7 +69,7 @@ class MirrorSettings(_message.Message):
     max_bytes_per_second: int
     replication_factor: int
     configs: _containers.ScalarMap[str, str]
-    def __init__(self, topics: _Optional[_Iterable[str]] = ..., excluded_topics: _Optional[_Iterable[str]] = ..., groups: _Optional[_Iterable[str]] = ..., without_schemas: bool = ..., schemas_topic: _Optional[str] = ..., with_access_rules: bool = ..., max_bytes_per_second: _Optional[int] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    def __init__(self, topics: _Optional[_Iterable[str]] = ..., excluded_topics: _Optional[_Iterable[str]] = ..., groups: _Optional[_Iterable[str]] = ..., without_schemas: _Optional[bool] = ..., schemas_topic: _Optional[str] = ..., with_access_rules: _Optional[bool] = ..., max_bytes_per_second: _Optional[int] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class CreateMirrorRequest(_message.Message):
     __slots__ = ("name", "source", "settings", "failback")
@@ -80,7 +81,7 @@ class CreateMirrorRequest(_message.Message):
     source: MirrorSource
     settings: MirrorSettings
     failback: bool
-    def __init__(self, name: _Optional[str] = ..., source: _Optional[_Union[MirrorSource, _Mapping]] = ..., settings: _Optional[_Union[MirrorSettings, _Mapping]] = ..., failback: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., source: _Optional[_Union[MirrorSource, _Mapping]] = ..., settings: _Optional[_Union[MirrorSettings, _Mapping]] = ..., failback: _Optional[bool] = ...) -> None: ...
 
 class CreateMirrorResponse(_message.Message):
     __slots__ = ("source_cluster_id", "topic_count")
@@ -102,7 +103,7 @@ class AlterMirrorRequest(_message.Message):
     settings: MirrorSettings
     paused: bool
     clear_warnings: bool
-    def __init__(self, name: _Optional[str] = ..., source: _Optional[_Union[MirrorSource, _Mapping]] = ..., settings: _Optional[_Union[MirrorSettings, _Mapping]] = ..., paused: bool = ..., clear_warnings: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., source: _Optional[_Union[MirrorSource, _Mapping]] = ..., settings: _Optional[_Union[MirrorSettings, _Mapping]] = ..., paused: _Optional[bool] = ..., clear_warnings: _Optional[bool] = ...) -> None: ...
 
 class AlterMirrorResponse(_message.Message):
     __slots__ = ()
@@ -162,7 +163,7 @@ class MirrorTopic(_message.Message):
     warnings: _containers.RepeatedScalarFieldContainer[str]
     aborted: _containers.RepeatedCompositeFieldContainer[AbortedMirrorTransaction]
     is_source_fenced: bool
-    def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[MirrorState, str]] = ..., partitions: _Optional[int] = ..., lag: _Optional[int] = ..., lag_ms: _Optional[int] = ..., problem: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., aborted: _Optional[_Iterable[_Union[AbortedMirrorTransaction, _Mapping]]] = ..., is_source_fenced: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[MirrorState, str]] = ..., partitions: _Optional[int] = ..., lag: _Optional[int] = ..., lag_ms: _Optional[int] = ..., problem: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., aborted: _Optional[_Iterable[_Union[AbortedMirrorTransaction, _Mapping]]] = ..., is_source_fenced: _Optional[bool] = ...) -> None: ...
 
 class AbortedMirrorTransaction(_message.Message):
     __slots__ = ("partition", "producer_id", "first_offset")
@@ -184,7 +185,7 @@ class PromoteMirrorRequest(_message.Message):
     topics: _containers.RepeatedScalarFieldContainer[str]
     force: bool
     dry_run: bool
-    def __init__(self, name: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., force: bool = ..., dry_run: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., force: _Optional[bool] = ..., dry_run: _Optional[bool] = ...) -> None: ...
 
 class PromoteMirrorResponse(_message.Message):
     __slots__ = ("topics", "waiting_for", "notes", "group_count")
@@ -218,7 +219,7 @@ class DeleteMirrorRequest(_message.Message):
     FORCE_FIELD_NUMBER: _ClassVar[int]
     name: str
     force: bool
-    def __init__(self, name: _Optional[str] = ..., force: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., force: _Optional[bool] = ...) -> None: ...
 
 class DeleteMirrorResponse(_message.Message):
     __slots__ = ()

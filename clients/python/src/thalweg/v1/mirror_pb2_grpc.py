@@ -5,7 +5,7 @@ import warnings
 
 from thalweg.v1 import mirror_pb2 as thalweg_dot_v1_dot_mirror__pb2
 
-GRPC_GENERATED_VERSION = '1.71.2'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,19 +18,19 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in thalweg/v1/mirror_pb2_grpc.py depends on'
+        + ' but the generated code in thalweg/v1/mirror_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class MirrorServiceStub(object):
+class MirrorServiceStub:
     """Mirrors. A mirror copies the topics, group offsets and schemas of a Kafka or Thalweg cluster continuously, with the
     same offsets. Its topics are read-only until they are promoted.
 
     Any broker accepts every call. Only super users may call. Repeating a call is harmless.
-    Errors of all calls: INCOMPATIBLE_FEATURE_LEVEL, INVALID_REQUEST, POLICY_VIOLATION.
+    Errors of all calls: INVALID_REQUEST, POLICY_VIOLATION.
     """
 
     def __init__(self, channel):
@@ -71,12 +71,12 @@ class MirrorServiceStub(object):
                 _registered_method=True)
 
 
-class MirrorServiceServicer(object):
+class MirrorServiceServicer:
     """Mirrors. A mirror copies the topics, group offsets and schemas of a Kafka or Thalweg cluster continuously, with the
     same offsets. Its topics are read-only until they are promoted.
 
     Any broker accepts every call. Only super users may call. Repeating a call is harmless.
-    Errors of all calls: INCOMPATIBLE_FEATURE_LEVEL, INVALID_REQUEST, POLICY_VIOLATION.
+    Errors of all calls: INVALID_REQUEST, POLICY_VIOLATION.
     """
 
     def CreateMirror(self, request, context):
@@ -162,12 +162,12 @@ def add_MirrorServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class MirrorService(object):
+class MirrorService:
     """Mirrors. A mirror copies the topics, group offsets and schemas of a Kafka or Thalweg cluster continuously, with the
     same offsets. Its topics are read-only until they are promoted.
 
     Any broker accepts every call. Only super users may call. Repeating a call is harmless.
-    Errors of all calls: INCOMPATIBLE_FEATURE_LEVEL, INVALID_REQUEST, POLICY_VIOLATION.
+    Errors of all calls: INVALID_REQUEST, POLICY_VIOLATION.
     """
 
     @staticmethod

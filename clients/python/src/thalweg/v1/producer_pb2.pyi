@@ -4,7 +4,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -51,17 +52,19 @@ class ProduceRequest(_message.Message):
     expected_offset: int
     write_id: str
     positions_optional: bool
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., records: _Optional[_Union[_common_pb2.RecordSet, _Mapping]] = ..., record_batch: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, str]] = ..., timeout_ms: _Optional[int] = ..., compression: _Optional[_Union[_common_pb2.Compression, str]] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ..., producer: _Optional[_Union[ProducerSequence, _Mapping]] = ..., transactional_id: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., delay: _Optional[_Union[Delay, _Mapping]] = ..., expected_offset: _Optional[int] = ..., write_id: _Optional[str] = ..., positions_optional: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., records: _Optional[_Union[_common_pb2.RecordSet, _Mapping]] = ..., record_batch: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, str]] = ..., timeout_ms: _Optional[int] = ..., compression: _Optional[_Union[_common_pb2.Compression, str]] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ..., producer: _Optional[_Union[ProducerSequence, _Mapping]] = ..., transactional_id: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., delay: _Optional[_Union[Delay, _Mapping]] = ..., expected_offset: _Optional[int] = ..., write_id: _Optional[str] = ..., positions_optional: _Optional[bool] = ...) -> None: ...
 
 class Delay(_message.Message):
-    __slots__ = ("after_ms", "at_ms", "id")
+    __slots__ = ("after_ms", "at_ms", "id", "replace")
     AFTER_MS_FIELD_NUMBER: _ClassVar[int]
     AT_MS_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
+    REPLACE_FIELD_NUMBER: _ClassVar[int]
     after_ms: int
     at_ms: int
     id: str
-    def __init__(self, after_ms: _Optional[int] = ..., at_ms: _Optional[int] = ..., id: _Optional[str] = ...) -> None: ...
+    replace: bool
+    def __init__(self, after_ms: _Optional[int] = ..., at_ms: _Optional[int] = ..., id: _Optional[str] = ..., replace: _Optional[bool] = ...) -> None: ...
 
 class ProducerSequence(_message.Message):
     __slots__ = ("producer_id", "producer_epoch", "sequence")
@@ -105,7 +108,7 @@ class ProduceResult(_message.Message):
     error: _common_pb2.Error
     delay_id_prefix: str
     repeats: _containers.RepeatedCompositeFieldContainer[Repeat]
-    def __init__(self, partition: _Optional[int] = ..., base_offset: _Optional[int] = ..., last_offset: _Optional[int] = ..., log_append_time_ms: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., duplicate: bool = ..., durability: _Optional[_Union[Durability, _Mapping]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., delay_id_prefix: _Optional[str] = ..., repeats: _Optional[_Iterable[_Union[Repeat, _Mapping]]] = ...) -> None: ...
+    def __init__(self, partition: _Optional[int] = ..., base_offset: _Optional[int] = ..., last_offset: _Optional[int] = ..., log_append_time_ms: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., duplicate: _Optional[bool] = ..., durability: _Optional[_Union[Durability, _Mapping]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., delay_id_prefix: _Optional[str] = ..., repeats: _Optional[_Iterable[_Union[Repeat, _Mapping]]] = ...) -> None: ...
 
 class Repeat(_message.Message):
     __slots__ = ("index", "offset")
@@ -123,7 +126,7 @@ class Durability(_message.Message):
     replicas: int
     fsynced: bool
     leader_epoch: int
-    def __init__(self, replicas: _Optional[int] = ..., fsynced: bool = ..., leader_epoch: _Optional[int] = ...) -> None: ...
+    def __init__(self, replicas: _Optional[int] = ..., fsynced: _Optional[bool] = ..., leader_epoch: _Optional[int] = ...) -> None: ...
 
 class RecordPosition(_message.Message):
     __slots__ = ("partition", "offset", "repeat")
@@ -133,7 +136,7 @@ class RecordPosition(_message.Message):
     partition: int
     offset: int
     repeat: bool
-    def __init__(self, partition: _Optional[int] = ..., offset: _Optional[int] = ..., repeat: bool = ...) -> None: ...
+    def __init__(self, partition: _Optional[int] = ..., offset: _Optional[int] = ..., repeat: _Optional[bool] = ...) -> None: ...
 
 class ProduceStreamRequest(_message.Message):
     __slots__ = ("correlation_id", "produce", "trace_context", "commit")
@@ -157,7 +160,7 @@ class ProduceStreamCommit(_message.Message):
     producer_id: int
     producer_epoch: int
     next_transaction_follows: bool
-    def __init__(self, transactional_id: _Optional[str] = ..., producer_id: _Optional[int] = ..., producer_epoch: _Optional[int] = ..., next_transaction_follows: bool = ...) -> None: ...
+    def __init__(self, transactional_id: _Optional[str] = ..., producer_id: _Optional[int] = ..., producer_epoch: _Optional[int] = ..., next_transaction_follows: _Optional[bool] = ...) -> None: ...
 
 class ProduceStreamResponse(_message.Message):
     __slots__ = ("opened", "ack")
@@ -181,7 +184,7 @@ class ProduceStreamOpened(_message.Message):
     accepts_next_transaction: bool
     accepts_delays_and_conditions: bool
     accepts_message_ids: bool
-    def __init__(self, max_in_flight_bytes: _Optional[int] = ..., max_request_bytes: _Optional[int] = ..., accepts_commits: bool = ..., accepts_next_transaction: bool = ..., accepts_delays_and_conditions: bool = ..., accepts_message_ids: bool = ...) -> None: ...
+    def __init__(self, max_in_flight_bytes: _Optional[int] = ..., max_request_bytes: _Optional[int] = ..., accepts_commits: _Optional[bool] = ..., accepts_next_transaction: _Optional[bool] = ..., accepts_delays_and_conditions: _Optional[bool] = ..., accepts_message_ids: _Optional[bool] = ...) -> None: ...
 
 class ProduceStreamAck(_message.Message):
     __slots__ = ("correlation_id", "response", "error", "next_transaction", "partial_response")

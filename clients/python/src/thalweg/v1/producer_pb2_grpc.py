@@ -5,7 +5,7 @@ import warnings
 
 from thalweg.v1 import producer_pb2 as thalweg_dot_v1_dot_producer__pb2
 
-GRPC_GENERATED_VERSION = '1.71.2'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in thalweg/v1/producer_pb2_grpc.py depends on'
+        + ' but the generated code in thalweg/v1/producer_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class ProducerServiceStub(object):
+class ProducerServiceStub:
     """Writes records to topics.
     """
 
@@ -52,7 +52,7 @@ class ProducerServiceStub(object):
                 _registered_method=True)
 
 
-class ProducerServiceServicer(object):
+class ProducerServiceServicer:
     """Writes records to topics.
     """
 
@@ -111,7 +111,7 @@ def add_ProducerServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class ProducerService(object):
+class ProducerService:
     """Writes records to topics.
     """
 

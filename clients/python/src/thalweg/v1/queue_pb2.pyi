@@ -3,7 +3,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -100,7 +101,7 @@ class Delivery(_message.Message):
     delivery_count: int
     is_last_delivery: bool
     timeout_ms: int
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., records: _Optional[_Iterable[_Union[_common_pb2.Record, _Mapping]]] = ..., lock_id: _Optional[int] = ..., lock_ms: _Optional[int] = ..., delivery_count: _Optional[int] = ..., is_last_delivery: bool = ..., timeout_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., records: _Optional[_Iterable[_Union[_common_pb2.Record, _Mapping]]] = ..., lock_id: _Optional[int] = ..., lock_ms: _Optional[int] = ..., delivery_count: _Optional[int] = ..., is_last_delivery: _Optional[bool] = ..., timeout_ms: _Optional[int] = ...) -> None: ...
 
 class Settlement(_message.Message):
     __slots__ = ("topic", "partition", "offset", "last_offset", "lock_id", "outcome", "duration_ms", "reason")
@@ -185,15 +186,27 @@ class ConfigureQueueRequest(_message.Message):
     unset: _containers.RepeatedScalarFieldContainer[str]
     validate_only: bool
     topics: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, group_id: _Optional[str] = ..., set: _Optional[_Mapping[str, str]] = ..., unset: _Optional[_Iterable[str]] = ..., validate_only: bool = ..., topics: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[str] = ..., set: _Optional[_Mapping[str, str]] = ..., unset: _Optional[_Iterable[str]] = ..., validate_only: _Optional[bool] = ..., topics: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ConfigureQueueResponse(_message.Message):
-    __slots__ = ("settings", "topics")
+    __slots__ = ("settings", "topics", "filter_starts")
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     TOPICS_FIELD_NUMBER: _ClassVar[int]
+    FILTER_STARTS_FIELD_NUMBER: _ClassVar[int]
     settings: _containers.RepeatedCompositeFieldContainer[QueueSetting]
     topics: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, settings: _Optional[_Iterable[_Union[QueueSetting, _Mapping]]] = ..., topics: _Optional[_Iterable[str]] = ...) -> None: ...
+    filter_starts: _containers.RepeatedCompositeFieldContainer[QueueFilterStart]
+    def __init__(self, settings: _Optional[_Iterable[_Union[QueueSetting, _Mapping]]] = ..., topics: _Optional[_Iterable[str]] = ..., filter_starts: _Optional[_Iterable[_Union[QueueFilterStart, _Mapping]]] = ...) -> None: ...
+
+class QueueFilterStart(_message.Message):
+    __slots__ = ("topic", "partition", "offset")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partition: int
+    offset: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
 
 class QueueSetting(_message.Message):
     __slots__ = ("name", "value", "is_overridden", "doc")
@@ -205,18 +218,20 @@ class QueueSetting(_message.Message):
     value: str
     is_overridden: bool
     doc: str
-    def __init__(self, name: _Optional[str] = ..., value: _Optional[str] = ..., is_overridden: bool = ..., doc: _Optional[str] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., value: _Optional[str] = ..., is_overridden: _Optional[bool] = ..., doc: _Optional[str] = ...) -> None: ...
 
 class DescribeQueueRequest(_message.Message):
-    __slots__ = ("group_id", "settings_only")
+    __slots__ = ("group_id", "settings_only", "with_tenants")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_ONLY_FIELD_NUMBER: _ClassVar[int]
+    WITH_TENANTS_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     settings_only: bool
-    def __init__(self, group_id: _Optional[str] = ..., settings_only: bool = ...) -> None: ...
+    with_tenants: bool
+    def __init__(self, group_id: _Optional[str] = ..., settings_only: _Optional[bool] = ..., with_tenants: _Optional[bool] = ...) -> None: ...
 
 class DescribeQueueResponse(_message.Message):
-    __slots__ = ("group_id", "settings", "workers", "partitions", "coordinator_id", "is_paused", "backlog")
+    __slots__ = ("group_id", "settings", "workers", "partitions", "coordinator_id", "is_paused", "backlog", "tenants")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     WORKERS_FIELD_NUMBER: _ClassVar[int]
@@ -224,6 +239,7 @@ class DescribeQueueResponse(_message.Message):
     COORDINATOR_ID_FIELD_NUMBER: _ClassVar[int]
     IS_PAUSED_FIELD_NUMBER: _ClassVar[int]
     BACKLOG_FIELD_NUMBER: _ClassVar[int]
+    TENANTS_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     settings: _containers.RepeatedCompositeFieldContainer[QueueSetting]
     workers: _containers.RepeatedCompositeFieldContainer[QueueWorker]
@@ -231,7 +247,28 @@ class DescribeQueueResponse(_message.Message):
     coordinator_id: int
     is_paused: bool
     backlog: int
-    def __init__(self, group_id: _Optional[str] = ..., settings: _Optional[_Iterable[_Union[QueueSetting, _Mapping]]] = ..., workers: _Optional[_Iterable[_Union[QueueWorker, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[QueuePartition, _Mapping]]] = ..., coordinator_id: _Optional[int] = ..., is_paused: bool = ..., backlog: _Optional[int] = ...) -> None: ...
+    tenants: _containers.RepeatedCompositeFieldContainer[QueueTenant]
+    def __init__(self, group_id: _Optional[str] = ..., settings: _Optional[_Iterable[_Union[QueueSetting, _Mapping]]] = ..., workers: _Optional[_Iterable[_Union[QueueWorker, _Mapping]]] = ..., partitions: _Optional[_Iterable[_Union[QueuePartition, _Mapping]]] = ..., coordinator_id: _Optional[int] = ..., is_paused: _Optional[bool] = ..., backlog: _Optional[int] = ..., tenants: _Optional[_Iterable[_Union[QueueTenant, _Mapping]]] = ...) -> None: ...
+
+class QueueTenant(_message.Message):
+    __slots__ = ("name", "is_unnamed", "waiting", "locked", "retrying", "topic", "partition", "offset")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    IS_UNNAMED_FIELD_NUMBER: _ClassVar[int]
+    WAITING_FIELD_NUMBER: _ClassVar[int]
+    LOCKED_FIELD_NUMBER: _ClassVar[int]
+    RETRYING_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    name: bytes
+    is_unnamed: bool
+    waiting: int
+    locked: int
+    retrying: int
+    topic: str
+    partition: int
+    offset: int
+    def __init__(self, name: _Optional[bytes] = ..., is_unnamed: _Optional[bool] = ..., waiting: _Optional[int] = ..., locked: _Optional[int] = ..., retrying: _Optional[int] = ..., topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
 
 class QueueWorker(_message.Message):
     __slots__ = ("worker_id", "client_id", "host", "topics", "locked", "member_epoch")
@@ -250,7 +287,7 @@ class QueueWorker(_message.Message):
     def __init__(self, worker_id: _Optional[str] = ..., client_id: _Optional[str] = ..., host: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., locked: _Optional[int] = ..., member_epoch: _Optional[int] = ...) -> None: ...
 
 class QueuePartition(_message.Message):
-    __slots__ = ("topic", "partition", "start_offset", "waiting", "locked", "retrying", "dead", "uncopied", "dead_total", "oldest_age_ms", "problem", "scanned_offset", "log_end_offset", "accepted_total", "retried_total", "expired_total")
+    __slots__ = ("topic", "partition", "start_offset", "waiting", "locked", "retrying", "dead", "uncopied", "dead_total", "oldest_age_ms", "problem", "scanned_offset", "log_end_offset", "accepted_total", "retried_total", "expired_total", "skipped_total", "priority", "is_lookahead_full")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     START_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -267,6 +304,9 @@ class QueuePartition(_message.Message):
     ACCEPTED_TOTAL_FIELD_NUMBER: _ClassVar[int]
     RETRIED_TOTAL_FIELD_NUMBER: _ClassVar[int]
     EXPIRED_TOTAL_FIELD_NUMBER: _ClassVar[int]
+    SKIPPED_TOTAL_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_FIELD_NUMBER: _ClassVar[int]
+    IS_LOOKAHEAD_FULL_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     start_offset: int
@@ -283,7 +323,10 @@ class QueuePartition(_message.Message):
     accepted_total: int
     retried_total: int
     expired_total: int
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., start_offset: _Optional[int] = ..., waiting: _Optional[int] = ..., locked: _Optional[int] = ..., retrying: _Optional[int] = ..., dead: _Optional[int] = ..., uncopied: _Optional[int] = ..., dead_total: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., problem: _Optional[str] = ..., scanned_offset: _Optional[int] = ..., log_end_offset: _Optional[int] = ..., accepted_total: _Optional[int] = ..., retried_total: _Optional[int] = ..., expired_total: _Optional[int] = ...) -> None: ...
+    skipped_total: int
+    priority: int
+    is_lookahead_full: bool
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., start_offset: _Optional[int] = ..., waiting: _Optional[int] = ..., locked: _Optional[int] = ..., retrying: _Optional[int] = ..., dead: _Optional[int] = ..., uncopied: _Optional[int] = ..., dead_total: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., problem: _Optional[str] = ..., scanned_offset: _Optional[int] = ..., log_end_offset: _Optional[int] = ..., accepted_total: _Optional[int] = ..., retried_total: _Optional[int] = ..., expired_total: _Optional[int] = ..., skipped_total: _Optional[int] = ..., priority: _Optional[int] = ..., is_lookahead_full: _Optional[bool] = ...) -> None: ...
 
 class ListDeadRecordsRequest(_message.Message):
     __slots__ = ("group_id", "topic", "page_size", "after")
@@ -305,7 +348,7 @@ class ListDeadRecordsResponse(_message.Message):
     ranges: _containers.RepeatedCompositeFieldContainer[DeadRecords]
     has_more: bool
     only_in_letters: int
-    def __init__(self, ranges: _Optional[_Iterable[_Union[DeadRecords, _Mapping]]] = ..., has_more: bool = ..., only_in_letters: _Optional[int] = ...) -> None: ...
+    def __init__(self, ranges: _Optional[_Iterable[_Union[DeadRecords, _Mapping]]] = ..., has_more: _Optional[bool] = ..., only_in_letters: _Optional[int] = ...) -> None: ...
 
 class DeadRecords(_message.Message):
     __slots__ = ("topic", "partition", "offset", "last_offset", "delivery_count", "reason", "is_copied")
@@ -323,7 +366,7 @@ class DeadRecords(_message.Message):
     delivery_count: int
     reason: str
     is_copied: bool
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., last_offset: _Optional[int] = ..., delivery_count: _Optional[int] = ..., reason: _Optional[str] = ..., is_copied: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., last_offset: _Optional[int] = ..., delivery_count: _Optional[int] = ..., reason: _Optional[str] = ..., is_copied: _Optional[bool] = ...) -> None: ...
 
 class RetryDeadRecordsRequest(_message.Message):
     __slots__ = ("group_id", "topic", "partition", "offset")
@@ -359,7 +402,7 @@ class RedriveDeadLettersRequest(_message.Message):
     offset: int
     include_unknown: bool
     resume: RedrivePosition
-    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., include_unknown: bool = ..., resume: _Optional[_Union[RedrivePosition, _Mapping]] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., include_unknown: _Optional[bool] = ..., resume: _Optional[_Union[RedrivePosition, _Mapping]] = ...) -> None: ...
 
 class RedriveDeadLettersResponse(_message.Message):
     __slots__ = ("records", "unverified", "skipped", "refused", "resume", "uncopied")
@@ -399,7 +442,7 @@ class RefusedLetter(_message.Message):
     offset: int
     error: _common_pb2.Error
     is_unusable: bool
-    def __init__(self, partition: _Optional[int] = ..., offset: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., is_unusable: bool = ...) -> None: ...
+    def __init__(self, partition: _Optional[int] = ..., offset: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., is_unusable: _Optional[bool] = ...) -> None: ...
 
 class GetDeadRecordRequest(_message.Message):
     __slots__ = ("group_id", "topic", "partition", "offset")
@@ -433,7 +476,7 @@ class DiscardDeadRecordsRequest(_message.Message):
     partition: int
     offset: int
     all: bool
-    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., all: bool = ...) -> None: ...
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., all: _Optional[bool] = ...) -> None: ...
 
 class DiscardDeadRecordsResponse(_message.Message):
     __slots__ = ("records",)

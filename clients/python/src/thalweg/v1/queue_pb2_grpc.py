@@ -5,7 +5,7 @@ import warnings
 
 from thalweg.v1 import queue_pb2 as thalweg_dot_v1_dot_queue__pb2
 
-GRPC_GENERATED_VERSION = '1.71.2'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,21 +18,20 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in thalweg/v1/queue_pb2_grpc.py depends on'
+        + ' but the generated code in thalweg/v1/queue_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class QueueServiceStub(object):
+class QueueServiceStub:
     """Queues (Kafka's share groups). A queue is a group whose workers share single records instead of partitions. A
     delivered record is locked for its worker. It is delivered again until a worker accepts it, or it is dead.
 
     Queues and consumer groups share their ids and their rights. A queue exists from its first worker or setting on.
     GroupService lists, resets and deletes queues. Any broker accepts every call.
-    Errors of all calls: WRONG_GROUP_KIND (the id belongs to a consumer group), COORDINATOR_NOT_AVAILABLE,
-    INCOMPATIBLE_FEATURE_LEVEL.
+    Errors of all calls: WRONG_GROUP_KIND (the id belongs to a consumer group), COORDINATOR_NOT_AVAILABLE.
     """
 
     def __init__(self, channel):
@@ -93,14 +92,13 @@ class QueueServiceStub(object):
                 _registered_method=True)
 
 
-class QueueServiceServicer(object):
+class QueueServiceServicer:
     """Queues (Kafka's share groups). A queue is a group whose workers share single records instead of partitions. A
     delivered record is locked for its worker. It is delivered again until a worker accepts it, or it is dead.
 
     Queues and consumer groups share their ids and their rights. A queue exists from its first worker or setting on.
     GroupService lists, resets and deletes queues. Any broker accepts every call.
-    Errors of all calls: WRONG_GROUP_KIND (the id belongs to a consumer group), COORDINATOR_NOT_AVAILABLE,
-    INCOMPATIBLE_FEATURE_LEVEL.
+    Errors of all calls: WRONG_GROUP_KIND (the id belongs to a consumer group), COORDINATOR_NOT_AVAILABLE.
     """
 
     def Work(self, request_iterator, context):
@@ -125,7 +123,7 @@ class QueueServiceServicer(object):
 
     def Settle(self, request, context):
         """Accepts, releases, rejects or renews locked records. Answers when that is durable.
-        Errors of single settlements: LOCK_LOST, INCOMPATIBLE_FEATURE_LEVEL.
+        Errors of single settlements: LOCK_LOST.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -133,8 +131,10 @@ class QueueServiceServicer(object):
 
     def ConfigureQueue(self, request, context):
         """Changes settings of a queue, and creates the queue if necessary. Needs the right alter-configs on the group, and
-        the right to write to a dead-letter topic that it names.
-        Errors: INVALID_CONFIG, GROUP_NOT_EMPTY (the change needs a queue without unsettled records).
+        the right to write to a dead-letter topic that it names. A change of share.filter needs the right to read the
+        queue's topics. share.priority adds its topics to the queue, which needs the right to read them and the group.
+        Errors: INVALID_CONFIG, GROUP_NOT_EMPTY (the change needs a queue without unsettled records), UNSUPPORTED (a
+        filter, priorities or fairness below feature level 20).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -166,7 +166,7 @@ class QueueServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def RedriveDeadLetters(self, request, context):
-        """Writes the letters in a queue's dead-letter topic to their topics and partitions again, where consumer groups read
+        """Writes the letters in a queue's dead-letter topic to their topics and partitions again. No other reader gets
         them. Only records that are still dead are written, once each, and they are then no longer dead. The first call
         only notes which letters exist. Repeat it with each answer's `resume`, and add up the counts. Safe to retry.
         Errors: UNKNOWN_GROUP, UNKNOWN_TOPIC, INVALID_CONFIG (the queue has no dead-letter topic).
@@ -252,14 +252,13 @@ def add_QueueServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class QueueService(object):
+class QueueService:
     """Queues (Kafka's share groups). A queue is a group whose workers share single records instead of partitions. A
     delivered record is locked for its worker. It is delivered again until a worker accepts it, or it is dead.
 
     Queues and consumer groups share their ids and their rights. A queue exists from its first worker or setting on.
     GroupService lists, resets and deletes queues. Any broker accepts every call.
-    Errors of all calls: WRONG_GROUP_KIND (the id belongs to a consumer group), COORDINATOR_NOT_AVAILABLE,
-    INCOMPATIBLE_FEATURE_LEVEL.
+    Errors of all calls: WRONG_GROUP_KIND (the id belongs to a consumer group), COORDINATOR_NOT_AVAILABLE.
     """
 
     @staticmethod

@@ -3,7 +3,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -88,7 +89,7 @@ class SchemaVersion(_message.Message):
     guid: str
     schema: Schema
     is_deleted: bool
-    def __init__(self, subject: _Optional[str] = ..., version: _Optional[int] = ..., id: _Optional[int] = ..., guid: _Optional[str] = ..., schema: _Optional[_Union[Schema, _Mapping]] = ..., is_deleted: bool = ...) -> None: ...
+    def __init__(self, subject: _Optional[str] = ..., version: _Optional[int] = ..., id: _Optional[int] = ..., guid: _Optional[str] = ..., schema: _Optional[_Union[Schema, _Mapping]] = ..., is_deleted: _Optional[bool] = ...) -> None: ...
 
 class SubjectSettings(_message.Message):
     __slots__ = ("compatibility", "normalize", "mode")
@@ -98,7 +99,7 @@ class SubjectSettings(_message.Message):
     compatibility: Compatibility
     normalize: bool
     mode: SubjectMode
-    def __init__(self, compatibility: _Optional[_Union[Compatibility, str]] = ..., normalize: bool = ..., mode: _Optional[_Union[SubjectMode, str]] = ...) -> None: ...
+    def __init__(self, compatibility: _Optional[_Union[Compatibility, str]] = ..., normalize: _Optional[bool] = ..., mode: _Optional[_Union[SubjectMode, str]] = ...) -> None: ...
 
 class RegisterSchemaRequest(_message.Message):
     __slots__ = ("subject", "schema", "normalize", "id", "version", "guid")
@@ -114,7 +115,7 @@ class RegisterSchemaRequest(_message.Message):
     id: int
     version: int
     guid: str
-    def __init__(self, subject: _Optional[str] = ..., schema: _Optional[_Union[Schema, _Mapping]] = ..., normalize: bool = ..., id: _Optional[int] = ..., version: _Optional[int] = ..., guid: _Optional[str] = ...) -> None: ...
+    def __init__(self, subject: _Optional[str] = ..., schema: _Optional[_Union[Schema, _Mapping]] = ..., normalize: _Optional[bool] = ..., id: _Optional[int] = ..., version: _Optional[int] = ..., guid: _Optional[str] = ...) -> None: ...
 
 class RegisterSchemaResponse(_message.Message):
     __slots__ = ("version", "is_new", "warnings")
@@ -124,7 +125,7 @@ class RegisterSchemaResponse(_message.Message):
     version: SchemaVersion
     is_new: bool
     warnings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, version: _Optional[_Union[SchemaVersion, _Mapping]] = ..., is_new: bool = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, version: _Optional[_Union[SchemaVersion, _Mapping]] = ..., is_new: _Optional[bool] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class FindSchemaRequest(_message.Message):
     __slots__ = ("subject", "schema", "include_deleted", "as_descriptor")
@@ -136,7 +137,7 @@ class FindSchemaRequest(_message.Message):
     schema: Schema
     include_deleted: bool
     as_descriptor: bool
-    def __init__(self, subject: _Optional[str] = ..., schema: _Optional[_Union[Schema, _Mapping]] = ..., include_deleted: bool = ..., as_descriptor: bool = ...) -> None: ...
+    def __init__(self, subject: _Optional[str] = ..., schema: _Optional[_Union[Schema, _Mapping]] = ..., include_deleted: _Optional[bool] = ..., as_descriptor: _Optional[bool] = ...) -> None: ...
 
 class FindSchemaResponse(_message.Message):
     __slots__ = ("version", "warnings")
@@ -182,7 +183,7 @@ class GetSchemaRequest(_message.Message):
     id: int
     guid: str
     as_descriptor: bool
-    def __init__(self, id: _Optional[int] = ..., guid: _Optional[str] = ..., as_descriptor: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., guid: _Optional[str] = ..., as_descriptor: _Optional[bool] = ...) -> None: ...
 
 class GetSchemaResponse(_message.Message):
     __slots__ = ("id", "guid", "schema")
@@ -206,7 +207,7 @@ class GetSchemaVersionRequest(_message.Message):
     include_deleted: bool
     as_descriptor: bool
     with_referenced_by: bool
-    def __init__(self, subject: _Optional[str] = ..., version: _Optional[int] = ..., include_deleted: bool = ..., as_descriptor: bool = ..., with_referenced_by: bool = ...) -> None: ...
+    def __init__(self, subject: _Optional[str] = ..., version: _Optional[int] = ..., include_deleted: _Optional[bool] = ..., as_descriptor: _Optional[bool] = ..., with_referenced_by: _Optional[bool] = ...) -> None: ...
 
 class GetSchemaVersionResponse(_message.Message):
     __slots__ = ("version", "referenced_by")
@@ -234,7 +235,7 @@ class ListSchemaVersionsRequest(_message.Message):
     with_schemas: bool
     after_subject: str
     after_version: int
-    def __init__(self, subject: _Optional[str] = ..., subject_prefix: _Optional[str] = ..., id: _Optional[int] = ..., include_deleted: bool = ..., latest_only: bool = ..., with_schemas: bool = ..., after_subject: _Optional[str] = ..., after_version: _Optional[int] = ...) -> None: ...
+    def __init__(self, subject: _Optional[str] = ..., subject_prefix: _Optional[str] = ..., id: _Optional[int] = ..., include_deleted: _Optional[bool] = ..., latest_only: _Optional[bool] = ..., with_schemas: _Optional[bool] = ..., after_subject: _Optional[str] = ..., after_version: _Optional[int] = ...) -> None: ...
 
 class ListSchemaVersionsResponse(_message.Message):
     __slots__ = ("versions", "has_more")
@@ -242,7 +243,7 @@ class ListSchemaVersionsResponse(_message.Message):
     HAS_MORE_FIELD_NUMBER: _ClassVar[int]
     versions: _containers.RepeatedCompositeFieldContainer[SchemaVersion]
     has_more: bool
-    def __init__(self, versions: _Optional[_Iterable[_Union[SchemaVersion, _Mapping]]] = ..., has_more: bool = ...) -> None: ...
+    def __init__(self, versions: _Optional[_Iterable[_Union[SchemaVersion, _Mapping]]] = ..., has_more: _Optional[bool] = ...) -> None: ...
 
 class DeleteSchemaVersionsRequest(_message.Message):
     __slots__ = ("subject", "version", "permanent")
@@ -252,7 +253,7 @@ class DeleteSchemaVersionsRequest(_message.Message):
     subject: str
     version: int
     permanent: bool
-    def __init__(self, subject: _Optional[str] = ..., version: _Optional[int] = ..., permanent: bool = ...) -> None: ...
+    def __init__(self, subject: _Optional[str] = ..., version: _Optional[int] = ..., permanent: _Optional[bool] = ...) -> None: ...
 
 class DeleteSchemaVersionsResponse(_message.Message):
     __slots__ = ("versions",)
@@ -286,7 +287,7 @@ class ConfigureSubjectRequest(_message.Message):
     unset: _containers.RepeatedScalarFieldContainer[str]
     force: bool
     begin_empty: bool
-    def __init__(self, subject: _Optional[str] = ..., set: _Optional[_Union[SubjectSettings, _Mapping]] = ..., unset: _Optional[_Iterable[str]] = ..., force: bool = ..., begin_empty: bool = ...) -> None: ...
+    def __init__(self, subject: _Optional[str] = ..., set: _Optional[_Union[SubjectSettings, _Mapping]] = ..., unset: _Optional[_Iterable[str]] = ..., force: _Optional[bool] = ..., begin_empty: _Optional[bool] = ...) -> None: ...
 
 class ConfigureSubjectResponse(_message.Message):
     __slots__ = ("before", "after")
@@ -302,7 +303,7 @@ class DecodeRecordsRequest(_message.Message):
     ISO_TIMES_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[_common_pb2.Record]
     iso_times: bool
-    def __init__(self, records: _Optional[_Iterable[_Union[_common_pb2.Record, _Mapping]]] = ..., iso_times: bool = ...) -> None: ...
+    def __init__(self, records: _Optional[_Iterable[_Union[_common_pb2.Record, _Mapping]]] = ..., iso_times: _Optional[bool] = ...) -> None: ...
 
 class DecodeRecordsResponse(_message.Message):
     __slots__ = ("records", "iso_times")
@@ -310,7 +311,7 @@ class DecodeRecordsResponse(_message.Message):
     ISO_TIMES_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[DecodedRecord]
     iso_times: bool
-    def __init__(self, records: _Optional[_Iterable[_Union[DecodedRecord, _Mapping]]] = ..., iso_times: bool = ...) -> None: ...
+    def __init__(self, records: _Optional[_Iterable[_Union[DecodedRecord, _Mapping]]] = ..., iso_times: _Optional[bool] = ...) -> None: ...
 
 class DecodedRecord(_message.Message):
     __slots__ = ("key", "value")
@@ -336,7 +337,7 @@ class DecodedData(_message.Message):
     names_schema: bool
     schema_guid: str
     message: str
-    def __init__(self, json: _Optional[str] = ..., problem: _Optional[str] = ..., schema_id: _Optional[int] = ..., format: _Optional[_Union[SchemaFormat, str]] = ..., names_schema: bool = ..., schema_guid: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
+    def __init__(self, json: _Optional[str] = ..., problem: _Optional[str] = ..., schema_id: _Optional[int] = ..., format: _Optional[_Union[SchemaFormat, str]] = ..., names_schema: _Optional[bool] = ..., schema_guid: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
 
 class DataOrigin(_message.Message):
     __slots__ = ("schema_id", "schema_guid", "message")
@@ -372,7 +373,7 @@ class EncodeValuesResponse(_message.Message):
     id: int
     version: int
     used_origins: bool
-    def __init__(self, values: _Optional[_Iterable[bytes]] = ..., id: _Optional[int] = ..., version: _Optional[int] = ..., used_origins: bool = ...) -> None: ...
+    def __init__(self, values: _Optional[_Iterable[bytes]] = ..., id: _Optional[int] = ..., version: _Optional[int] = ..., used_origins: _Optional[bool] = ...) -> None: ...
 
 class DescribeRegistryRequest(_message.Message):
     __slots__ = ()
@@ -412,7 +413,7 @@ class ImportSchemasRequest(_message.Message):
     settings: _containers.RepeatedCompositeFieldContainer[ImportedSettings]
     highest_id: int
     dry_run: bool
-    def __init__(self, versions: _Optional[_Iterable[_Union[SchemaVersion, _Mapping]]] = ..., settings: _Optional[_Iterable[_Union[ImportedSettings, _Mapping]]] = ..., highest_id: _Optional[int] = ..., dry_run: bool = ...) -> None: ...
+    def __init__(self, versions: _Optional[_Iterable[_Union[SchemaVersion, _Mapping]]] = ..., settings: _Optional[_Iterable[_Union[ImportedSettings, _Mapping]]] = ..., highest_id: _Optional[int] = ..., dry_run: _Optional[bool] = ...) -> None: ...
 
 class ImportedSettings(_message.Message):
     __slots__ = ("subject", "settings")
@@ -444,4 +445,4 @@ class ImportResult(_message.Message):
     is_copied: bool
     is_deleted: bool
     added_bytes: int
-    def __init__(self, problem: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., is_copied: bool = ..., is_deleted: bool = ..., added_bytes: _Optional[int] = ...) -> None: ...
+    def __init__(self, problem: _Optional[str] = ..., warnings: _Optional[_Iterable[str]] = ..., is_copied: _Optional[bool] = ..., is_deleted: _Optional[bool] = ..., added_bytes: _Optional[int] = ...) -> None: ...

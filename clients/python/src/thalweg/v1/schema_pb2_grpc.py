@@ -5,7 +5,7 @@ import warnings
 
 from thalweg.v1 import schema_pb2 as thalweg_dot_v1_dot_schema__pb2
 
-GRPC_GENERATED_VERSION = '1.71.2'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,18 +18,18 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + f' but the generated code in thalweg/v1/schema_pb2_grpc.py depends on'
+        + ' but the generated code in thalweg/v1/schema_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class SchemaServiceStub(object):
+class SchemaServiceStub:
     """The schema registry. A schema has an id, which records name. A subject is a list of versions, and each version is
     a schema. The subjects of a topic are usually TOPIC-key and TOPIC-value.
 
-    All calls can fail with INCOMPATIBLE_FEATURE_LEVEL, COORDINATOR_NOT_AVAILABLE and THROTTLED. A change is durable
+    All calls can fail with COORDINATOR_NOT_AVAILABLE and THROTTLED. A change is durable
     when it is answered. A change that fails with REQUEST_TIMED_OUT may have happened.
     """
 
@@ -106,11 +106,11 @@ class SchemaServiceStub(object):
                 _registered_method=True)
 
 
-class SchemaServiceServicer(object):
+class SchemaServiceServicer:
     """The schema registry. A schema has an id, which records name. A subject is a list of versions, and each version is
     a schema. The subjects of a topic are usually TOPIC-key and TOPIC-value.
 
-    All calls can fail with INCOMPATIBLE_FEATURE_LEVEL, COORDINATOR_NOT_AVAILABLE and THROTTLED. A change is durable
+    All calls can fail with COORDINATOR_NOT_AVAILABLE and THROTTLED. A change is durable
     when it is answered. A change that fails with REQUEST_TIMED_OUT may have happened.
     """
 
@@ -295,11 +295,11 @@ def add_SchemaServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class SchemaService(object):
+class SchemaService:
     """The schema registry. A schema has an id, which records name. A subject is a list of versions, and each version is
     a schema. The subjects of a topic are usually TOPIC-key and TOPIC-value.
 
-    All calls can fail with INCOMPATIBLE_FEATURE_LEVEL, COORDINATOR_NOT_AVAILABLE and THROTTLED. A change is durable
+    All calls can fail with COORDINATOR_NOT_AVAILABLE and THROTTLED. A change is durable
     when it is answered. A change that fails with REQUEST_TIMED_OUT may have happened.
     """
 

@@ -4,7 +4,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -82,7 +83,7 @@ class ListTransactionsRequest(_message.Message):
     min_duration_ms: int
     page_token: str
     allow_partial: bool
-    def __init__(self, states: _Optional[_Iterable[_Union[TransactionState, str]]] = ..., min_duration_ms: _Optional[int] = ..., page_token: _Optional[str] = ..., allow_partial: bool = ...) -> None: ...
+    def __init__(self, states: _Optional[_Iterable[_Union[TransactionState, str]]] = ..., min_duration_ms: _Optional[int] = ..., page_token: _Optional[str] = ..., allow_partial: _Optional[bool] = ...) -> None: ...
 
 class ListTransactionsResponse(_message.Message):
     __slots__ = ("transactions", "next_page_token", "missing_shards")
@@ -192,7 +193,7 @@ class DescribeProducersRequest(_message.Message):
     partitions: _containers.RepeatedCompositeFieldContainer[ProducersPartition]
     only_open_transactions: bool
     routing: _common_pb2.Routing
-    def __init__(self, partitions: _Optional[_Iterable[_Union[ProducersPartition, _Mapping]]] = ..., only_open_transactions: bool = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ...) -> None: ...
+    def __init__(self, partitions: _Optional[_Iterable[_Union[ProducersPartition, _Mapping]]] = ..., only_open_transactions: _Optional[bool] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ...) -> None: ...
 
 class ProducersPartition(_message.Message):
     __slots__ = ("topic", "partition", "from_producer_id")
@@ -222,7 +223,7 @@ class PartitionProducers(_message.Message):
     producers: _containers.RepeatedCompositeFieldContainer[ProducerState]
     error: _common_pb2.Error
     truncated: bool
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., producers: _Optional[_Iterable[_Union[ProducerState, _Mapping]]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., truncated: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., producers: _Optional[_Iterable[_Union[ProducerState, _Mapping]]] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ..., truncated: _Optional[bool] = ...) -> None: ...
 
 class ProducerState(_message.Message):
     __slots__ = ("producer_id", "producer_epoch", "last_sequence", "last_timestamp_ms", "coordinator_epoch", "transaction_first_offset")

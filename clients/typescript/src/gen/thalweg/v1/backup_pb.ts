@@ -769,7 +769,7 @@ export const BackupRestoreStateSchema: GenEnum<BackupRestoreState> = /*@__PURE__
  * delayed records, schemas and access data. The brokers' settings name the object store.
  *
  * Any broker accepts every call. Only super users may call.
- * Errors of all calls: UNSUPPORTED if the broker has no store for backups, INCOMPATIBLE_FEATURE_LEVEL, STORAGE_ERROR.
+ * Errors of all calls: UNSUPPORTED if the broker has no store for backups, STORAGE_ERROR.
  *
  * @generated from service thalweg.v1.BackupService
  */

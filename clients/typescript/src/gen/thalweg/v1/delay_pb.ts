@@ -4,7 +4,7 @@
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { Record } from "./common_pb.js";
+import type { Error, Record } from "./common_pb.js";
 import { file_thalweg_v1_common } from "./common_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file thalweg/v1/delay.proto.
  */
 export const file_thalweg_v1_delay: GenFile = /*@__PURE__*/
-  fileDesc("ChZ0aGFsd2VnL3YxL2RlbGF5LnByb3RvEgp0aGFsd2VnLnYxIiYKFURlc2NyaWJlRGVsYXlzUmVxdWVzdBINCgV0b3BpYxgBIAEoCSJBChZEZXNjcmliZURlbGF5c1Jlc3BvbnNlEicKBnRvcGljcxgBIAMoCzIXLnRoYWx3ZWcudjEuVG9waWNEZWxheXMimgEKC1RvcGljRGVsYXlzEg0KBXRvcGljGAEgASgJEg8KB3JlY29yZHMYAiABKAQSDQoFYnl0ZXMYAyABKAQSGAoLbmV4dF9kdWVfbXMYBCABKANIAIgBARITCgtsYXRlbmVzc19tcxgFIAEoBBIdChV1bmRlbGl2ZXJhYmxlX3JlY29yZHMYBiABKARCDgoMX25leHRfZHVlX21zIn8KGUxpc3REZWxheWVkUmVjb3Jkc1JlcXVlc3QSDQoFdG9waWMYASABKAkSFgoJcGFydGl0aW9uGAIgASgFSACIAQESCgoCaWQYAyABKAkSDQoFbGltaXQYBCABKA0SEgoKcGFnZV90b2tlbhgFIAEoCUIMCgpfcGFydGl0aW9uImEKGkxpc3REZWxheWVkUmVjb3Jkc1Jlc3BvbnNlEioKB3JlY29yZHMYASADKAsyGS50aGFsd2VnLnYxLkRlbGF5ZWRSZWNvcmQSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIowBCg1EZWxheWVkUmVjb3JkEgoKAmlkGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIOCgZkdWVfbXMYAyABKAMSEQoJc3RvcmVkX21zGAQgASgDEiIKBnJlY29yZBgFIAEoCzISLnRoYWx3ZWcudjEuUmVjb3JkEhUKDXVuZGVsaXZlcmFibGUYBiABKAgigwEKG0NhbmNlbERlbGF5ZWRSZWNvcmRzUmVxdWVzdBINCgV0b3BpYxgBIAEoCRILCgNpZHMYAiADKAkSCwoDYWxsGAMgASgIEhUKDXVuZGVsaXZlcmFibGUYBCABKAgSFgoJcGFydGl0aW9uGAUgASgFSACIAQFCDAoKX3BhcnRpdGlvbiJDChxDYW5jZWxEZWxheWVkUmVjb3Jkc1Jlc3BvbnNlEhEKCWNhbmNlbGxlZBgBIAEoBBIQCgh0b29fbGF0ZRgCIAEoBCKPAQofUmVzY2hlZHVsZURlbGF5ZWRSZWNvcmRzUmVxdWVzdBINCgV0b3BpYxgBIAEoCRILCgNpZHMYAiADKAkSFgoJcGFydGl0aW9uGAMgASgFSAGIAQESEgoIYWZ0ZXJfbXMYBCABKARIABIPCgVhdF9tcxgFIAEoA0gAQgUKA2R1ZUIMCgpfcGFydGl0aW9uIlkKIFJlc2NoZWR1bGVEZWxheWVkUmVjb3Jkc1Jlc3BvbnNlEhMKC3Jlc2NoZWR1bGVkGAEgASgEEhAKCHRvb19sYXRlGAIgASgEEg4KBmR1ZV9tcxgDIAEoAzKuAwoMRGVsYXlTZXJ2aWNlElcKDkRlc2NyaWJlRGVsYXlzEiEudGhhbHdlZy52MS5EZXNjcmliZURlbGF5c1JlcXVlc3QaIi50aGFsd2VnLnYxLkRlc2NyaWJlRGVsYXlzUmVzcG9uc2USYwoSTGlzdERlbGF5ZWRSZWNvcmRzEiUudGhhbHdlZy52MS5MaXN0RGVsYXllZFJlY29yZHNSZXF1ZXN0GiYudGhhbHdlZy52MS5MaXN0RGVsYXllZFJlY29yZHNSZXNwb25zZRJpChRDYW5jZWxEZWxheWVkUmVjb3JkcxInLnRoYWx3ZWcudjEuQ2FuY2VsRGVsYXllZFJlY29yZHNSZXF1ZXN0GigudGhhbHdlZy52MS5DYW5jZWxEZWxheWVkUmVjb3Jkc1Jlc3BvbnNlEnUKGFJlc2NoZWR1bGVEZWxheWVkUmVjb3JkcxIrLnRoYWx3ZWcudjEuUmVzY2hlZHVsZURlbGF5ZWRSZWNvcmRzUmVxdWVzdBosLnRoYWx3ZWcudjEuUmVzY2hlZHVsZURlbGF5ZWRSZWNvcmRzUmVzcG9uc2VCWgoOZGV2LnRoYWx3ZWcudjFCCkRlbGF5UHJvdG9QAVo6Z2l0aHViLmNvbS90aGFsd2VnLWRldi90aGFsd2VnL2dlbi9nby90aGFsd2VnL3YxO3RoYWx3ZWd2MWIGcHJvdG8z", [file_thalweg_v1_common]);
+  fileDesc("ChZ0aGFsd2VnL3YxL2RlbGF5LnByb3RvEgp0aGFsd2VnLnYxIiYKFURlc2NyaWJlRGVsYXlzUmVxdWVzdBINCgV0b3BpYxgBIAEoCSJaChZEZXNjcmliZURlbGF5c1Jlc3BvbnNlEicKBnRvcGljcxgBIAMoCzIXLnRoYWx3ZWcudjEuVG9waWNEZWxheXMSFwoPaGFzX21lc3NhZ2VfaWRzGAIgASgIIpoBCgtUb3BpY0RlbGF5cxINCgV0b3BpYxgBIAEoCRIPCgdyZWNvcmRzGAIgASgEEg0KBWJ5dGVzGAMgASgEEhgKC25leHRfZHVlX21zGAQgASgDSACIAQESEwoLbGF0ZW5lc3NfbXMYBSABKAQSHQoVdW5kZWxpdmVyYWJsZV9yZWNvcmRzGAYgASgEQg4KDF9uZXh0X2R1ZV9tcyJ/ChlMaXN0RGVsYXllZFJlY29yZHNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhYKCXBhcnRpdGlvbhgCIAEoBUgAiAEBEgoKAmlkGAMgASgJEg0KBWxpbWl0GAQgASgNEhIKCnBhZ2VfdG9rZW4YBSABKAlCDAoKX3BhcnRpdGlvbiJhChpMaXN0RGVsYXllZFJlY29yZHNSZXNwb25zZRIqCgdyZWNvcmRzGAEgAygLMhkudGhhbHdlZy52MS5EZWxheWVkUmVjb3JkEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSKMAQoNRGVsYXllZFJlY29yZBIKCgJpZBgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSDgoGZHVlX21zGAMgASgDEhEKCXN0b3JlZF9tcxgEIAEoAxIiCgZyZWNvcmQYBSABKAsyEi50aGFsd2VnLnYxLlJlY29yZBIVCg11bmRlbGl2ZXJhYmxlGAYgASgIIoMBChtDYW5jZWxEZWxheWVkUmVjb3Jkc1JlcXVlc3QSDQoFdG9waWMYASABKAkSCwoDaWRzGAIgAygJEgsKA2FsbBgDIAEoCBIVCg11bmRlbGl2ZXJhYmxlGAQgASgIEhYKCXBhcnRpdGlvbhgFIAEoBUgAiAEBQgwKCl9wYXJ0aXRpb24iegocQ2FuY2VsRGVsYXllZFJlY29yZHNSZXNwb25zZRIRCgljYW5jZWxsZWQYASABKAQSEAoIdG9vX2xhdGUYAiABKAQSEwoLbWlzc2luZ19pZHMYAyADKAkSIAoFZXJyb3IYBCABKAsyES50aGFsd2VnLnYxLkVycm9yIo8BCh9SZXNjaGVkdWxlRGVsYXllZFJlY29yZHNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEgsKA2lkcxgCIAMoCRIWCglwYXJ0aXRpb24YAyABKAVIAYgBARISCghhZnRlcl9tcxgEIAEoBEgAEg8KBWF0X21zGAUgASgDSABCBQoDZHVlQgwKCl9wYXJ0aXRpb24ikAEKIFJlc2NoZWR1bGVEZWxheWVkUmVjb3Jkc1Jlc3BvbnNlEhMKC3Jlc2NoZWR1bGVkGAEgASgEEhAKCHRvb19sYXRlGAIgASgEEg4KBmR1ZV9tcxgDIAEoAxITCgttaXNzaW5nX2lkcxgEIAMoCRIgCgVlcnJvchgFIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3IyrgMKDERlbGF5U2VydmljZRJXCg5EZXNjcmliZURlbGF5cxIhLnRoYWx3ZWcudjEuRGVzY3JpYmVEZWxheXNSZXF1ZXN0GiIudGhhbHdlZy52MS5EZXNjcmliZURlbGF5c1Jlc3BvbnNlEmMKEkxpc3REZWxheWVkUmVjb3JkcxIlLnRoYWx3ZWcudjEuTGlzdERlbGF5ZWRSZWNvcmRzUmVxdWVzdBomLnRoYWx3ZWcudjEuTGlzdERlbGF5ZWRSZWNvcmRzUmVzcG9uc2USaQoUQ2FuY2VsRGVsYXllZFJlY29yZHMSJy50aGFsd2VnLnYxLkNhbmNlbERlbGF5ZWRSZWNvcmRzUmVxdWVzdBooLnRoYWx3ZWcudjEuQ2FuY2VsRGVsYXllZFJlY29yZHNSZXNwb25zZRJ1ChhSZXNjaGVkdWxlRGVsYXllZFJlY29yZHMSKy50aGFsd2VnLnYxLlJlc2NoZWR1bGVEZWxheWVkUmVjb3Jkc1JlcXVlc3QaLC50aGFsd2VnLnYxLlJlc2NoZWR1bGVEZWxheWVkUmVjb3Jkc1Jlc3BvbnNlQloKDmRldi50aGFsd2VnLnYxQgpEZWxheVByb3RvUAFaOmdpdGh1Yi5jb20vdGhhbHdlZy1kZXYvdGhhbHdlZy9nZW4vZ28vdGhhbHdlZy92MTt0aGFsd2VndjFiBnByb3RvMw", [file_thalweg_v1_common]);
 
 /**
  * The topics to describe.
@@ -47,6 +47,14 @@ export type DescribeDelaysResponse = Message<"thalweg.v1.DescribeDelaysResponse"
    * @generated from field: repeated thalweg.v1.TopicDelays topics = 1;
    */
   topics: TopicDelays[];
+
+  /**
+   * Whether the topic of the request still remembers the message id of a delayed write. The record may be waiting,
+   * delivered or cancelled. False if the request names no topic.
+   *
+   * @generated from field: bool has_message_ids = 2;
+   */
+  hasMessageIds: boolean;
 };
 
 /**
@@ -297,7 +305,7 @@ export const CancelDelayedRecordsRequestSchema: GenMessage<CancelDelayedRecordsR
   messageDesc(file_thalweg_v1_delay, 6);
 
 /**
- * The result of a cancellation. Both numbers are 0 if no such record waits, for example because it is delivered.
+ * The result of a cancellation.
  *
  * @generated from message thalweg.v1.CancelDelayedRecordsResponse
  */
@@ -315,6 +323,20 @@ export type CancelDelayedRecordsResponse = Message<"thalweg.v1.CancelDelayedReco
    * @generated from field: uint64 too_late = 2;
    */
   tooLate: bigint;
+
+  /**
+   * The ids that match no waiting record. Their records are delivered or cancelled, or have never existed.
+   *
+   * @generated from field: repeated string missing_ids = 3;
+   */
+  missingIds: string[];
+
+  /**
+   * RECORD_NOT_PENDING, if there are missing ids or `too_late` is above 0.
+   *
+   * @generated from field: thalweg.v1.Error error = 4;
+   */
+  error?: Error | undefined;
 };
 
 /**
@@ -383,7 +405,7 @@ export const RescheduleDelayedRecordsRequestSchema: GenMessage<RescheduleDelayed
   messageDesc(file_thalweg_v1_delay, 8);
 
 /**
- * The result of a rescheduling. Both counts are 0 if no such record waits, for example because it is delivered.
+ * The result of a rescheduling.
  *
  * @generated from message thalweg.v1.RescheduleDelayedRecordsResponse
  */
@@ -408,6 +430,20 @@ export type RescheduleDelayedRecordsResponse = Message<"thalweg.v1.RescheduleDel
    * @generated from field: int64 due_ms = 3;
    */
   dueMs: bigint;
+
+  /**
+   * The ids that match no waiting record. Their records are delivered or cancelled, or have never existed.
+   *
+   * @generated from field: repeated string missing_ids = 4;
+   */
+  missingIds: string[];
+
+  /**
+   * RECORD_NOT_PENDING, if there are missing ids or `too_late` is above 0.
+   *
+   * @generated from field: thalweg.v1.Error error = 5;
+   */
+  error?: Error | undefined;
 };
 
 /**
@@ -453,7 +489,8 @@ export const DelayService: GenService<{
   /**
    * Removes records that wait. Those that the answer counts as cancelled are never appended. After an error some may be
    * cancelled, and the call can be repeated. Needs the right to write to the topic, or with `all` the right to delete it.
-   * Errors: INCOMPATIBLE_FEATURE_LEVEL.
+   * Errors: RECORD_NOT_PENDING if an id matches no waiting record, or the delivery of a
+   * record has begun. The other records are then cancelled. A repeated call gets this error too.
    *
    * @generated from rpc thalweg.v1.DelayService.CancelDelayedRecords
    */
@@ -465,7 +502,8 @@ export const DelayService: GenService<{
   /**
    * Gives waiting records a new time. The records of one partition move atomically, and keep their order. After an
    * error some partitions may be done, and the call can be repeated. Needs the right to write to the topic.
-   * Errors: UNKNOWN_TOPIC, INCOMPATIBLE_FEATURE_LEVEL, CONCURRENT_TRANSACTIONS while a record's transaction is open.
+   * Errors: UNKNOWN_TOPIC, CONCURRENT_TRANSACTIONS while a record's transaction is open;
+   * RECORD_NOT_PENDING as for a cancellation.
    *
    * @generated from rpc thalweg.v1.DelayService.RescheduleDelayedRecords
    */

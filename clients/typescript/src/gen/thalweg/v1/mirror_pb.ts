@@ -763,7 +763,7 @@ export const MirrorStateSchema: GenEnum<MirrorState> = /*@__PURE__*/
  * same offsets. Its topics are read-only until they are promoted.
  *
  * Any broker accepts every call. Only super users may call. Repeating a call is harmless.
- * Errors of all calls: INCOMPATIBLE_FEATURE_LEVEL, INVALID_REQUEST, POLICY_VIOLATION.
+ * Errors of all calls: INVALID_REQUEST, POLICY_VIOLATION.
  *
  * @generated from service thalweg.v1.MirrorService
  */

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file thalweg/v1/queue.proto.
  */
 export const file_thalweg_v1_queue: GenFile = /*@__PURE__*/
-  fileDesc("ChZ0aGFsd2VnL3YxL3F1ZXVlLnByb3RvEgp0aGFsd2VnLnYxIoMBCgtXb3JrUmVxdWVzdBIkCgVzdGFydBgBIAEoCzIVLnRoYWx3ZWcudjEuV29ya1N0YXJ0Eg4KBmNyZWRpdBgCIAEoDRIrCgtzZXR0bGVtZW50cxgDIAMoCzIWLnRoYWx3ZWcudjEuU2V0dGxlbWVudBIRCglzZXR0bGVfaWQYBCABKAQiYgoJV29ya1N0YXJ0EhAKCGdyb3VwX2lkGAEgASgJEg4KBnRvcGljcxgCIAMoCRIRCgljbGllbnRfaWQYAyABKAkSFAoHbG9ja19tcxgEIAEoDUgAiAEBQgoKCF9sb2NrX21zIpwBCgxXb3JrUmVzcG9uc2USKgoHc3RhcnRlZBgBIAEoCzIXLnRoYWx3ZWcudjEuV29ya1N0YXJ0ZWRIABIrCglkZWxpdmVyZWQYAiABKAsyFi50aGFsd2VnLnYxLkRlbGl2ZXJpZXNIABIqCgdzZXR0bGVkGAMgASgLMhcudGhhbHdlZy52MS5Xb3JrU2V0dGxlZEgAQgcKBWV2ZW50IjgKC1dvcmtTdGFydGVkEhEKCXdvcmtlcl9pZBgBIAEoCRIWCg5taXNzaW5nX3RvcGljcxgCIAMoCSI2CgpEZWxpdmVyaWVzEigKCmRlbGl2ZXJpZXMYASADKAsyFC50aGFsd2VnLnYxLkRlbGl2ZXJ5Im8KC1dvcmtTZXR0bGVkEhEKCXNldHRsZV9pZBgBIAEoBBIrCghmYWlsdXJlcxgCIAMoCzIZLnRoYWx3ZWcudjEuU2V0dGxlRmFpbHVyZRIgCgVlcnJvchgDIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3IizQEKCERlbGl2ZXJ5Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIjCgdyZWNvcmRzGAMgAygLMhIudGhhbHdlZy52MS5SZWNvcmQSDwoHbG9ja19pZBgEIAEoBhIPCgdsb2NrX21zGAUgASgNEhYKDmRlbGl2ZXJ5X2NvdW50GAYgASgNEhgKEGlzX2xhc3RfZGVsaXZlcnkYByABKAgSFwoKdGltZW91dF9tcxgIIAEoDUgAiAEBQg0KC190aW1lb3V0X21zItkBCgpTZXR0bGVtZW50Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIOCgZvZmZzZXQYAyABKAMSGAoLbGFzdF9vZmZzZXQYBCABKANIAIgBARIPCgdsb2NrX2lkGAUgASgGEiQKB291dGNvbWUYBiABKA4yEy50aGFsd2VnLnYxLk91dGNvbWUSGAoLZHVyYXRpb25fbXMYByABKA1IAYgBARIOCgZyZWFzb24YCCABKAlCDgoMX2xhc3Rfb2Zmc2V0Qg4KDF9kdXJhdGlvbl9tcyJACg1TZXR0bGVGYWlsdXJlEg0KBWluZGV4GAEgASgNEiAKBWVycm9yGAIgASgLMhEudGhhbHdlZy52MS5FcnJvciLOAQoOUmVjZWl2ZVJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDgoGdG9waWNzGAIgAygJEhgKC21heF9yZWNvcmRzGAMgASgNSACIAQESFgoJbWF4X2J5dGVzGAQgASgNSAGIAQESGAoLbWF4X3dhaXRfbXMYBSABKA1IAogBARIUCgdsb2NrX21zGAYgASgNSAOIAQFCDgoMX21heF9yZWNvcmRzQgwKCl9tYXhfYnl0ZXNCDgoMX21heF93YWl0X21zQgoKCF9sb2NrX21zIjsKD1JlY2VpdmVSZXNwb25zZRIoCgpkZWxpdmVyaWVzGAEgAygLMhQudGhhbHdlZy52MS5EZWxpdmVyeSJOCg1TZXR0bGVSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEisKC3NldHRsZW1lbnRzGAIgAygLMhYudGhhbHdlZy52MS5TZXR0bGVtZW50Ij0KDlNldHRsZVJlc3BvbnNlEisKCGZhaWx1cmVzGAEgAygLMhkudGhhbHdlZy52MS5TZXR0bGVGYWlsdXJlIsQBChVDb25maWd1cmVRdWV1ZVJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSNwoDc2V0GAIgAygLMioudGhhbHdlZy52MS5Db25maWd1cmVRdWV1ZVJlcXVlc3QuU2V0RW50cnkSDQoFdW5zZXQYAyADKAkSFQoNdmFsaWRhdGVfb25seRgEIAEoCBIOCgZ0b3BpY3MYFCADKAkaKgoIU2V0RW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJUChZDb25maWd1cmVRdWV1ZVJlc3BvbnNlEioKCHNldHRpbmdzGAEgAygLMhgudGhhbHdlZy52MS5RdWV1ZVNldHRpbmcSDgoGdG9waWNzGBQgAygJIk8KDFF1ZXVlU2V0dGluZxIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJEhUKDWlzX292ZXJyaWRkZW4YAyABKAgSCwoDZG9jGAQgASgJIj8KFERlc2NyaWJlUXVldWVSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEhUKDXNldHRpbmdzX29ubHkYAiABKAgi/AEKFURlc2NyaWJlUXVldWVSZXNwb25zZRIQCghncm91cF9pZBgBIAEoCRIqCghzZXR0aW5ncxgCIAMoCzIYLnRoYWx3ZWcudjEuUXVldWVTZXR0aW5nEigKB3dvcmtlcnMYAyADKAsyFy50aGFsd2VnLnYxLlF1ZXVlV29ya2VyEi4KCnBhcnRpdGlvbnMYBCADKAsyGi50aGFsd2VnLnYxLlF1ZXVlUGFydGl0aW9uEhYKDmNvb3JkaW5hdG9yX2lkGAUgASgFEhEKCWlzX3BhdXNlZBgGIAEoCBIUCgdiYWNrbG9nGBQgASgDSACIAQFCCgoIX2JhY2tsb2cidwoLUXVldWVXb3JrZXISEQoJd29ya2VyX2lkGAEgASgJEhEKCWNsaWVudF9pZBgCIAEoCRIMCgRob3N0GAMgASgJEg4KBnRvcGljcxgEIAMoCRIOCgZsb2NrZWQYBSABKAMSFAoMbWVtYmVyX2Vwb2NoGAYgASgFItgDCg5RdWV1ZVBhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSGQoMc3RhcnRfb2Zmc2V0GAMgASgDSACIAQESDwoHd2FpdGluZxgEIAEoAxIOCgZsb2NrZWQYBSABKAMSEAoIcmV0cnlpbmcYBiABKAMSDAoEZGVhZBgHIAEoAxIQCgh1bmNvcGllZBgIIAEoAxISCgpkZWFkX3RvdGFsGAkgASgDEhoKDW9sZGVzdF9hZ2VfbXMYCiABKANIAYgBARIPCgdwcm9ibGVtGAsgASgJEhYKDnNjYW5uZWRfb2Zmc2V0GAwgASgDEhsKDmxvZ19lbmRfb2Zmc2V0GA0gASgDSAKIAQESGwoOYWNjZXB0ZWRfdG90YWwYDiABKANIA4gBARIaCg1yZXRyaWVkX3RvdGFsGA8gASgDSASIAQESGgoNZXhwaXJlZF90b3RhbBgQIAEoA0gFiAEBQg8KDV9zdGFydF9vZmZzZXRCEAoOX29sZGVzdF9hZ2VfbXNCEQoPX2xvZ19lbmRfb2Zmc2V0QhEKD19hY2NlcHRlZF90b3RhbEIQCg5fcmV0cmllZF90b3RhbEIQCg5fZXhwaXJlZF90b3RhbCKHAQoWTGlzdERlYWRSZWNvcmRzUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCRINCgV0b3BpYxgCIAEoCRIWCglwYWdlX3NpemUYAyABKA1IAIgBARImCgVhZnRlchgEIAEoCzIXLnRoYWx3ZWcudjEuRGVhZFJlY29yZHNCDAoKX3BhZ2Vfc2l6ZSJtChdMaXN0RGVhZFJlY29yZHNSZXNwb25zZRInCgZyYW5nZXMYASADKAsyFy50aGFsd2VnLnYxLkRlYWRSZWNvcmRzEhAKCGhhc19tb3JlGAIgASgIEhcKD29ubHlfaW5fbGV0dGVycxgDIAEoAyKPAQoLRGVhZFJlY29yZHMSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEg4KBm9mZnNldBgDIAEoAxITCgtsYXN0X29mZnNldBgEIAEoAxIWCg5kZWxpdmVyeV9jb3VudBgFIAEoDRIOCgZyZWFzb24YBiABKAkSEQoJaXNfY29waWVkGAcgASgIIoABChdSZXRyeURlYWRSZWNvcmRzUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCRINCgV0b3BpYxgCIAEoCRIWCglwYXJ0aXRpb24YAyABKAVIAIgBARITCgZvZmZzZXQYBCABKANIAYgBAUIMCgpfcGFydGl0aW9uQgkKB19vZmZzZXQiRAoYUmV0cnlEZWFkUmVjb3Jkc1Jlc3BvbnNlEg8KB3JlY29yZHMYASABKAMSFwoPb25seV9pbl9sZXR0ZXJzGAIgASgDIsgBChlSZWRyaXZlRGVhZExldHRlcnNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEhYKCXBhcnRpdGlvbhgDIAEoBUgAiAEBEhMKBm9mZnNldBgEIAEoA0gBiAEBEhcKD2luY2x1ZGVfdW5rbm93bhgFIAEoCBIrCgZyZXN1bWUYBiABKAsyGy50aGFsd2VnLnYxLlJlZHJpdmVQb3NpdGlvbkIMCgpfcGFydGl0aW9uQgkKB19vZmZzZXQivQEKGlJlZHJpdmVEZWFkTGV0dGVyc1Jlc3BvbnNlEg8KB3JlY29yZHMYASABKAMSEgoKdW52ZXJpZmllZBgCIAEoAxIPCgdza2lwcGVkGAMgASgDEioKB3JlZnVzZWQYBCADKAsyGS50aGFsd2VnLnYxLlJlZnVzZWRMZXR0ZXISKwoGcmVzdW1lGAUgASgLMhsudGhhbHdlZy52MS5SZWRyaXZlUG9zaXRpb24SEAoIdW5jb3BpZWQYBiABKAMiYgoPUmVkcml2ZVBvc2l0aW9uEhIKCnJlZHJpdmVfaWQYASABKAYSEAoIdG9waWNfaWQYAiABKAwSFAoMbmV4dF9vZmZzZXRzGAMgAygDEhMKC2VuZF9vZmZzZXRzGAQgAygDImkKDVJlZnVzZWRMZXR0ZXISEQoJcGFydGl0aW9uGAEgASgFEg4KBm9mZnNldBgCIAEoAxIgCgVlcnJvchgDIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3ISEwoLaXNfdW51c2FibGUYBCABKAgiWgoUR2V0RGVhZFJlY29yZFJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkSEQoJcGFydGl0aW9uGAMgASgFEg4KBm9mZnNldBgEIAEoAyJiChVHZXREZWFkUmVjb3JkUmVzcG9uc2USJQoEZGVhZBgBIAEoCzIXLnRoYWx3ZWcudjEuRGVhZFJlY29yZHMSIgoGcmVjb3JkGAIgASgLMhIudGhhbHdlZy52MS5SZWNvcmQijwEKGURpc2NhcmREZWFkUmVjb3Jkc1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkSFgoJcGFydGl0aW9uGAMgASgFSACIAQESEwoGb2Zmc2V0GAQgASgDSAGIAQESCwoDYWxsGAUgASgIQgwKCl9wYXJ0aXRpb25CCQoHX29mZnNldCItChpEaXNjYXJkRGVhZFJlY29yZHNSZXNwb25zZRIPCgdyZWNvcmRzGAEgASgDKpoBCgdPdXRjb21lEhcKE09VVENPTUVfVU5TUEVDSUZJRUQQABISCg5PVVRDT01FX0FDQ0VQVBABEhMKD09VVENPTUVfUkVMRUFTRRACEhIKDk9VVENPTUVfUkVKRUNUEAMSEQoNT1VUQ09NRV9SRU5FVxAEEhIKDk9VVENPTUVfUkVUVVJOEAUSEgoOT1VUQ09NRV9TTk9PWkUQBjLcBgoMUXVldWVTZXJ2aWNlEj0KBFdvcmsSFy50aGFsd2VnLnYxLldvcmtSZXF1ZXN0GhgudGhhbHdlZy52MS5Xb3JrUmVzcG9uc2UoATABEkIKB1JlY2VpdmUSGi50aGFsd2VnLnYxLlJlY2VpdmVSZXF1ZXN0GhsudGhhbHdlZy52MS5SZWNlaXZlUmVzcG9uc2USPwoGU2V0dGxlEhkudGhhbHdlZy52MS5TZXR0bGVSZXF1ZXN0GhoudGhhbHdlZy52MS5TZXR0bGVSZXNwb25zZRJXCg5Db25maWd1cmVRdWV1ZRIhLnRoYWx3ZWcudjEuQ29uZmlndXJlUXVldWVSZXF1ZXN0GiIudGhhbHdlZy52MS5Db25maWd1cmVRdWV1ZVJlc3BvbnNlElQKDURlc2NyaWJlUXVldWUSIC50aGFsd2VnLnYxLkRlc2NyaWJlUXVldWVSZXF1ZXN0GiEudGhhbHdlZy52MS5EZXNjcmliZVF1ZXVlUmVzcG9uc2USWgoPTGlzdERlYWRSZWNvcmRzEiIudGhhbHdlZy52MS5MaXN0RGVhZFJlY29yZHNSZXF1ZXN0GiMudGhhbHdlZy52MS5MaXN0RGVhZFJlY29yZHNSZXNwb25zZRJdChBSZXRyeURlYWRSZWNvcmRzEiMudGhhbHdlZy52MS5SZXRyeURlYWRSZWNvcmRzUmVxdWVzdBokLnRoYWx3ZWcudjEuUmV0cnlEZWFkUmVjb3Jkc1Jlc3BvbnNlEmMKElJlZHJpdmVEZWFkTGV0dGVycxIlLnRoYWx3ZWcudjEuUmVkcml2ZURlYWRMZXR0ZXJzUmVxdWVzdBomLnRoYWx3ZWcudjEuUmVkcml2ZURlYWRMZXR0ZXJzUmVzcG9uc2USVAoNR2V0RGVhZFJlY29yZBIgLnRoYWx3ZWcudjEuR2V0RGVhZFJlY29yZFJlcXVlc3QaIS50aGFsd2VnLnYxLkdldERlYWRSZWNvcmRSZXNwb25zZRJjChJEaXNjYXJkRGVhZFJlY29yZHMSJS50aGFsd2VnLnYxLkRpc2NhcmREZWFkUmVjb3Jkc1JlcXVlc3QaJi50aGFsd2VnLnYxLkRpc2NhcmREZWFkUmVjb3Jkc1Jlc3BvbnNlQk4KDmRldi50aGFsd2VnLnYxUAFaOmdpdGh1Yi5jb20vdGhhbHdlZy1kZXYvdGhhbHdlZy9nZW4vZ28vdGhhbHdlZy92MTt0aGFsd2VndjFiBnByb3RvMw", [file_thalweg_v1_common]);
+  fileDesc("ChZ0aGFsd2VnL3YxL3F1ZXVlLnByb3RvEgp0aGFsd2VnLnYxIoMBCgtXb3JrUmVxdWVzdBIkCgVzdGFydBgBIAEoCzIVLnRoYWx3ZWcudjEuV29ya1N0YXJ0Eg4KBmNyZWRpdBgCIAEoDRIrCgtzZXR0bGVtZW50cxgDIAMoCzIWLnRoYWx3ZWcudjEuU2V0dGxlbWVudBIRCglzZXR0bGVfaWQYBCABKAQiYgoJV29ya1N0YXJ0EhAKCGdyb3VwX2lkGAEgASgJEg4KBnRvcGljcxgCIAMoCRIRCgljbGllbnRfaWQYAyABKAkSFAoHbG9ja19tcxgEIAEoDUgAiAEBQgoKCF9sb2NrX21zIpwBCgxXb3JrUmVzcG9uc2USKgoHc3RhcnRlZBgBIAEoCzIXLnRoYWx3ZWcudjEuV29ya1N0YXJ0ZWRIABIrCglkZWxpdmVyZWQYAiABKAsyFi50aGFsd2VnLnYxLkRlbGl2ZXJpZXNIABIqCgdzZXR0bGVkGAMgASgLMhcudGhhbHdlZy52MS5Xb3JrU2V0dGxlZEgAQgcKBWV2ZW50IjgKC1dvcmtTdGFydGVkEhEKCXdvcmtlcl9pZBgBIAEoCRIWCg5taXNzaW5nX3RvcGljcxgCIAMoCSI2CgpEZWxpdmVyaWVzEigKCmRlbGl2ZXJpZXMYASADKAsyFC50aGFsd2VnLnYxLkRlbGl2ZXJ5Im8KC1dvcmtTZXR0bGVkEhEKCXNldHRsZV9pZBgBIAEoBBIrCghmYWlsdXJlcxgCIAMoCzIZLnRoYWx3ZWcudjEuU2V0dGxlRmFpbHVyZRIgCgVlcnJvchgDIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3IizQEKCERlbGl2ZXJ5Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIjCgdyZWNvcmRzGAMgAygLMhIudGhhbHdlZy52MS5SZWNvcmQSDwoHbG9ja19pZBgEIAEoBhIPCgdsb2NrX21zGAUgASgNEhYKDmRlbGl2ZXJ5X2NvdW50GAYgASgNEhgKEGlzX2xhc3RfZGVsaXZlcnkYByABKAgSFwoKdGltZW91dF9tcxgIIAEoDUgAiAEBQg0KC190aW1lb3V0X21zItkBCgpTZXR0bGVtZW50Eg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIOCgZvZmZzZXQYAyABKAMSGAoLbGFzdF9vZmZzZXQYBCABKANIAIgBARIPCgdsb2NrX2lkGAUgASgGEiQKB291dGNvbWUYBiABKA4yEy50aGFsd2VnLnYxLk91dGNvbWUSGAoLZHVyYXRpb25fbXMYByABKA1IAYgBARIOCgZyZWFzb24YCCABKAlCDgoMX2xhc3Rfb2Zmc2V0Qg4KDF9kdXJhdGlvbl9tcyJACg1TZXR0bGVGYWlsdXJlEg0KBWluZGV4GAEgASgNEiAKBWVycm9yGAIgASgLMhEudGhhbHdlZy52MS5FcnJvciLOAQoOUmVjZWl2ZVJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDgoGdG9waWNzGAIgAygJEhgKC21heF9yZWNvcmRzGAMgASgNSACIAQESFgoJbWF4X2J5dGVzGAQgASgNSAGIAQESGAoLbWF4X3dhaXRfbXMYBSABKA1IAogBARIUCgdsb2NrX21zGAYgASgNSAOIAQFCDgoMX21heF9yZWNvcmRzQgwKCl9tYXhfYnl0ZXNCDgoMX21heF93YWl0X21zQgoKCF9sb2NrX21zIjsKD1JlY2VpdmVSZXNwb25zZRIoCgpkZWxpdmVyaWVzGAEgAygLMhQudGhhbHdlZy52MS5EZWxpdmVyeSJOCg1TZXR0bGVSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEisKC3NldHRsZW1lbnRzGAIgAygLMhYudGhhbHdlZy52MS5TZXR0bGVtZW50Ij0KDlNldHRsZVJlc3BvbnNlEisKCGZhaWx1cmVzGAEgAygLMhkudGhhbHdlZy52MS5TZXR0bGVGYWlsdXJlIsQBChVDb25maWd1cmVRdWV1ZVJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSNwoDc2V0GAIgAygLMioudGhhbHdlZy52MS5Db25maWd1cmVRdWV1ZVJlcXVlc3QuU2V0RW50cnkSDQoFdW5zZXQYAyADKAkSFQoNdmFsaWRhdGVfb25seRgEIAEoCBIOCgZ0b3BpY3MYFCADKAkaKgoIU2V0RW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASKJAQoWQ29uZmlndXJlUXVldWVSZXNwb25zZRIqCghzZXR0aW5ncxgBIAMoCzIYLnRoYWx3ZWcudjEuUXVldWVTZXR0aW5nEg4KBnRvcGljcxgUIAMoCRIzCg1maWx0ZXJfc3RhcnRzGBUgAygLMhwudGhhbHdlZy52MS5RdWV1ZUZpbHRlclN0YXJ0IkQKEFF1ZXVlRmlsdGVyU3RhcnQSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEg4KBm9mZnNldBgDIAEoAyJPCgxRdWV1ZVNldHRpbmcSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCRIVCg1pc19vdmVycmlkZGVuGAMgASgIEgsKA2RvYxgEIAEoCSJVChREZXNjcmliZVF1ZXVlUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCRIVCg1zZXR0aW5nc19vbmx5GAIgASgIEhQKDHdpdGhfdGVuYW50cxgDIAEoCCKmAgoVRGVzY3JpYmVRdWV1ZVJlc3BvbnNlEhAKCGdyb3VwX2lkGAEgASgJEioKCHNldHRpbmdzGAIgAygLMhgudGhhbHdlZy52MS5RdWV1ZVNldHRpbmcSKAoHd29ya2VycxgDIAMoCzIXLnRoYWx3ZWcudjEuUXVldWVXb3JrZXISLgoKcGFydGl0aW9ucxgEIAMoCzIaLnRoYWx3ZWcudjEuUXVldWVQYXJ0aXRpb24SFgoOY29vcmRpbmF0b3JfaWQYBSABKAUSEQoJaXNfcGF1c2VkGAYgASgIEhQKB2JhY2tsb2cYFCABKANIAIgBARIoCgd0ZW5hbnRzGBUgAygLMhcudGhhbHdlZy52MS5RdWV1ZVRlbmFudEIKCghfYmFja2xvZyKiAQoLUXVldWVUZW5hbnQSEQoEbmFtZRgBIAEoDEgAiAEBEhIKCmlzX3VubmFtZWQYAiABKAgSDwoHd2FpdGluZxgDIAEoAxIOCgZsb2NrZWQYBCABKAMSEAoIcmV0cnlpbmcYBSABKAMSDQoFdG9waWMYBiABKAkSEQoJcGFydGl0aW9uGAcgASgFEg4KBm9mZnNldBgIIAEoA0IHCgVfbmFtZSJ3CgtRdWV1ZVdvcmtlchIRCgl3b3JrZXJfaWQYASABKAkSEQoJY2xpZW50X2lkGAIgASgJEgwKBGhvc3QYAyABKAkSDgoGdG9waWNzGAQgAygJEg4KBmxvY2tlZBgFIAEoAxIUCgxtZW1iZXJfZXBvY2gYBiABKAUiswQKDlF1ZXVlUGFydGl0aW9uEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIZCgxzdGFydF9vZmZzZXQYAyABKANIAIgBARIPCgd3YWl0aW5nGAQgASgDEg4KBmxvY2tlZBgFIAEoAxIQCghyZXRyeWluZxgGIAEoAxIMCgRkZWFkGAcgASgDEhAKCHVuY29waWVkGAggASgDEhIKCmRlYWRfdG90YWwYCSABKAMSGgoNb2xkZXN0X2FnZV9tcxgKIAEoA0gBiAEBEg8KB3Byb2JsZW0YCyABKAkSFgoOc2Nhbm5lZF9vZmZzZXQYDCABKAMSGwoObG9nX2VuZF9vZmZzZXQYDSABKANIAogBARIbCg5hY2NlcHRlZF90b3RhbBgOIAEoA0gDiAEBEhoKDXJldHJpZWRfdG90YWwYDyABKANIBIgBARIaCg1leHBpcmVkX3RvdGFsGBAgASgDSAWIAQESGgoNc2tpcHBlZF90b3RhbBgRIAEoA0gGiAEBEhAKCHByaW9yaXR5GBIgASgNEhkKEWlzX2xvb2thaGVhZF9mdWxsGBMgASgIQg8KDV9zdGFydF9vZmZzZXRCEAoOX29sZGVzdF9hZ2VfbXNCEQoPX2xvZ19lbmRfb2Zmc2V0QhEKD19hY2NlcHRlZF90b3RhbEIQCg5fcmV0cmllZF90b3RhbEIQCg5fZXhwaXJlZF90b3RhbEIQCg5fc2tpcHBlZF90b3RhbCKHAQoWTGlzdERlYWRSZWNvcmRzUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCRINCgV0b3BpYxgCIAEoCRIWCglwYWdlX3NpemUYAyABKA1IAIgBARImCgVhZnRlchgEIAEoCzIXLnRoYWx3ZWcudjEuRGVhZFJlY29yZHNCDAoKX3BhZ2Vfc2l6ZSJtChdMaXN0RGVhZFJlY29yZHNSZXNwb25zZRInCgZyYW5nZXMYASADKAsyFy50aGFsd2VnLnYxLkRlYWRSZWNvcmRzEhAKCGhhc19tb3JlGAIgASgIEhcKD29ubHlfaW5fbGV0dGVycxgDIAEoAyKPAQoLRGVhZFJlY29yZHMSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEg4KBm9mZnNldBgDIAEoAxITCgtsYXN0X29mZnNldBgEIAEoAxIWCg5kZWxpdmVyeV9jb3VudBgFIAEoDRIOCgZyZWFzb24YBiABKAkSEQoJaXNfY29waWVkGAcgASgIIoABChdSZXRyeURlYWRSZWNvcmRzUmVxdWVzdBIQCghncm91cF9pZBgBIAEoCRINCgV0b3BpYxgCIAEoCRIWCglwYXJ0aXRpb24YAyABKAVIAIgBARITCgZvZmZzZXQYBCABKANIAYgBAUIMCgpfcGFydGl0aW9uQgkKB19vZmZzZXQiRAoYUmV0cnlEZWFkUmVjb3Jkc1Jlc3BvbnNlEg8KB3JlY29yZHMYASABKAMSFwoPb25seV9pbl9sZXR0ZXJzGAIgASgDIsgBChlSZWRyaXZlRGVhZExldHRlcnNSZXF1ZXN0EhAKCGdyb3VwX2lkGAEgASgJEg0KBXRvcGljGAIgASgJEhYKCXBhcnRpdGlvbhgDIAEoBUgAiAEBEhMKBm9mZnNldBgEIAEoA0gBiAEBEhcKD2luY2x1ZGVfdW5rbm93bhgFIAEoCBIrCgZyZXN1bWUYBiABKAsyGy50aGFsd2VnLnYxLlJlZHJpdmVQb3NpdGlvbkIMCgpfcGFydGl0aW9uQgkKB19vZmZzZXQivQEKGlJlZHJpdmVEZWFkTGV0dGVyc1Jlc3BvbnNlEg8KB3JlY29yZHMYASABKAMSEgoKdW52ZXJpZmllZBgCIAEoAxIPCgdza2lwcGVkGAMgASgDEioKB3JlZnVzZWQYBCADKAsyGS50aGFsd2VnLnYxLlJlZnVzZWRMZXR0ZXISKwoGcmVzdW1lGAUgASgLMhsudGhhbHdlZy52MS5SZWRyaXZlUG9zaXRpb24SEAoIdW5jb3BpZWQYBiABKAMiYgoPUmVkcml2ZVBvc2l0aW9uEhIKCnJlZHJpdmVfaWQYASABKAYSEAoIdG9waWNfaWQYAiABKAwSFAoMbmV4dF9vZmZzZXRzGAMgAygDEhMKC2VuZF9vZmZzZXRzGAQgAygDImkKDVJlZnVzZWRMZXR0ZXISEQoJcGFydGl0aW9uGAEgASgFEg4KBm9mZnNldBgCIAEoAxIgCgVlcnJvchgDIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3ISEwoLaXNfdW51c2FibGUYBCABKAgiWgoUR2V0RGVhZFJlY29yZFJlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkSEQoJcGFydGl0aW9uGAMgASgFEg4KBm9mZnNldBgEIAEoAyJiChVHZXREZWFkUmVjb3JkUmVzcG9uc2USJQoEZGVhZBgBIAEoCzIXLnRoYWx3ZWcudjEuRGVhZFJlY29yZHMSIgoGcmVjb3JkGAIgASgLMhIudGhhbHdlZy52MS5SZWNvcmQijwEKGURpc2NhcmREZWFkUmVjb3Jkc1JlcXVlc3QSEAoIZ3JvdXBfaWQYASABKAkSDQoFdG9waWMYAiABKAkSFgoJcGFydGl0aW9uGAMgASgFSACIAQESEwoGb2Zmc2V0GAQgASgDSAGIAQESCwoDYWxsGAUgASgIQgwKCl9wYXJ0aXRpb25CCQoHX29mZnNldCItChpEaXNjYXJkRGVhZFJlY29yZHNSZXNwb25zZRIPCgdyZWNvcmRzGAEgASgDKpoBCgdPdXRjb21lEhcKE09VVENPTUVfVU5TUEVDSUZJRUQQABISCg5PVVRDT01FX0FDQ0VQVBABEhMKD09VVENPTUVfUkVMRUFTRRACEhIKDk9VVENPTUVfUkVKRUNUEAMSEQoNT1VUQ09NRV9SRU5FVxAEEhIKDk9VVENPTUVfUkVUVVJOEAUSEgoOT1VUQ09NRV9TTk9PWkUQBjLcBgoMUXVldWVTZXJ2aWNlEj0KBFdvcmsSFy50aGFsd2VnLnYxLldvcmtSZXF1ZXN0GhgudGhhbHdlZy52MS5Xb3JrUmVzcG9uc2UoATABEkIKB1JlY2VpdmUSGi50aGFsd2VnLnYxLlJlY2VpdmVSZXF1ZXN0GhsudGhhbHdlZy52MS5SZWNlaXZlUmVzcG9uc2USPwoGU2V0dGxlEhkudGhhbHdlZy52MS5TZXR0bGVSZXF1ZXN0GhoudGhhbHdlZy52MS5TZXR0bGVSZXNwb25zZRJXCg5Db25maWd1cmVRdWV1ZRIhLnRoYWx3ZWcudjEuQ29uZmlndXJlUXVldWVSZXF1ZXN0GiIudGhhbHdlZy52MS5Db25maWd1cmVRdWV1ZVJlc3BvbnNlElQKDURlc2NyaWJlUXVldWUSIC50aGFsd2VnLnYxLkRlc2NyaWJlUXVldWVSZXF1ZXN0GiEudGhhbHdlZy52MS5EZXNjcmliZVF1ZXVlUmVzcG9uc2USWgoPTGlzdERlYWRSZWNvcmRzEiIudGhhbHdlZy52MS5MaXN0RGVhZFJlY29yZHNSZXF1ZXN0GiMudGhhbHdlZy52MS5MaXN0RGVhZFJlY29yZHNSZXNwb25zZRJdChBSZXRyeURlYWRSZWNvcmRzEiMudGhhbHdlZy52MS5SZXRyeURlYWRSZWNvcmRzUmVxdWVzdBokLnRoYWx3ZWcudjEuUmV0cnlEZWFkUmVjb3Jkc1Jlc3BvbnNlEmMKElJlZHJpdmVEZWFkTGV0dGVycxIlLnRoYWx3ZWcudjEuUmVkcml2ZURlYWRMZXR0ZXJzUmVxdWVzdBomLnRoYWx3ZWcudjEuUmVkcml2ZURlYWRMZXR0ZXJzUmVzcG9uc2USVAoNR2V0RGVhZFJlY29yZBIgLnRoYWx3ZWcudjEuR2V0RGVhZFJlY29yZFJlcXVlc3QaIS50aGFsd2VnLnYxLkdldERlYWRSZWNvcmRSZXNwb25zZRJjChJEaXNjYXJkRGVhZFJlY29yZHMSJS50aGFsd2VnLnYxLkRpc2NhcmREZWFkUmVjb3Jkc1JlcXVlc3QaJi50aGFsd2VnLnYxLkRpc2NhcmREZWFkUmVjb3Jkc1Jlc3BvbnNlQk4KDmRldi50aGFsd2VnLnYxUAFaOmdpdGh1Yi5jb20vdGhhbHdlZy1kZXYvdGhhbHdlZy9nZW4vZ28vdGhhbHdlZy92MTt0aGFsd2VndjFiBnByb3RvMw", [file_thalweg_v1_common]);
 
 /**
  * One message from a worker. It can have several parts.
@@ -560,7 +560,7 @@ export type ConfigureQueueRequest = Message<"thalweg.v1.ConfigureQueueRequest"> 
 
   /**
    * Topics that the queue reads from now on, besides those that it reads already. It then has a backlog before its
-   * first worker connects. They must exist. Needs the rights of a worker, and feature level 19.
+   * first worker connects. They must exist. Needs the rights of a worker.
    *
    * @generated from field: repeated string topics = 20;
    */
@@ -593,6 +593,14 @@ export type ConfigureQueueResponse = Message<"thalweg.v1.ConfigureQueueResponse"
    * @generated from field: repeated string topics = 20;
    */
   topics: string[];
+
+  /**
+   * If the request sets or unsets share.filter: the offsets from which the filter applies. In other partitions, it
+   * applies to all records that the queue reads. Empty with validate_only.
+   *
+   * @generated from field: repeated thalweg.v1.QueueFilterStart filter_starts = 21;
+   */
+  filterStarts: QueueFilterStart[];
 };
 
 /**
@@ -601,6 +609,41 @@ export type ConfigureQueueResponse = Message<"thalweg.v1.ConfigureQueueResponse"
  */
 export const ConfigureQueueResponseSchema: GenMessage<ConfigureQueueResponse> = /*@__PURE__*/
   messageDesc(file_thalweg_v1_queue, 14);
+
+/**
+ * The offset from which a queue's filter applies in one partition. Earlier records stay jobs, or stay skipped.
+ *
+ * @generated from message thalweg.v1.QueueFilterStart
+ */
+export type QueueFilterStart = Message<"thalweg.v1.QueueFilterStart"> & {
+  /**
+   * The topic's name.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * The partition.
+   *
+   * @generated from field: int32 partition = 2;
+   */
+  partition: number;
+
+  /**
+   * The offset of the first record that the filter tests.
+   *
+   * @generated from field: int64 offset = 3;
+   */
+  offset: bigint;
+};
+
+/**
+ * Describes the message thalweg.v1.QueueFilterStart.
+ * Use `create(QueueFilterStartSchema)` to create a new message.
+ */
+export const QueueFilterStartSchema: GenMessage<QueueFilterStart> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_queue, 15);
 
 /**
  * One setting of a queue.
@@ -642,7 +685,7 @@ export type QueueSetting = Message<"thalweg.v1.QueueSetting"> & {
  * Use `create(QueueSettingSchema)` to create a new message.
  */
 export const QueueSettingSchema: GenMessage<QueueSetting> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_queue, 15);
+  messageDesc(file_thalweg_v1_queue, 16);
 
 /**
  * The queue to describe.
@@ -663,6 +706,13 @@ export type DescribeQueueRequest = Message<"thalweg.v1.DescribeQueueRequest"> & 
    * @generated from field: bool settings_only = 2;
    */
   settingsOnly: boolean;
+
+  /**
+   * List the largest tenants. The server reads one record of each.
+   *
+   * @generated from field: bool with_tenants = 3;
+   */
+  withTenants: boolean;
 };
 
 /**
@@ -670,7 +720,7 @@ export type DescribeQueueRequest = Message<"thalweg.v1.DescribeQueueRequest"> & 
  * Use `create(DescribeQueueRequestSchema)` to create a new message.
  */
 export const DescribeQueueRequestSchema: GenMessage<DescribeQueueRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_queue, 16);
+  messageDesc(file_thalweg_v1_queue, 17);
 
 /**
  * The description of a queue.
@@ -727,6 +777,14 @@ export type DescribeQueueResponse = Message<"thalweg.v1.DescribeQueueResponse"> 
    * @generated from field: optional int64 backlog = 20;
    */
   backlog?: bigint | undefined;
+
+  /**
+   * With with_tenants and the setting share.fair.by: the 10 tenants with the most unfinished records, largest first.
+   * Only records below `scanned_offset` count. Empty unless the caller may read all topics of the queue.
+   *
+   * @generated from field: repeated thalweg.v1.QueueTenant tenants = 21;
+   */
+  tenants: QueueTenant[];
 };
 
 /**
@@ -734,7 +792,77 @@ export type DescribeQueueResponse = Message<"thalweg.v1.DescribeQueueResponse"> 
  * Use `create(DescribeQueueResponseSchema)` to create a new message.
  */
 export const DescribeQueueResponseSchema: GenMessage<DescribeQueueResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_queue, 17);
+  messageDesc(file_thalweg_v1_queue, 18);
+
+/**
+ * The unfinished records with one value of the key or header that share.fair.by names.
+ *
+ * @generated from message thalweg.v1.QueueTenant
+ */
+export type QueueTenant = Message<"thalweg.v1.QueueTenant"> & {
+  /**
+   * The first 256 bytes of the value. Absent: the records have no value, or it could not be read in time.
+   *
+   * @generated from field: optional bytes name = 1;
+   */
+  name?: Uint8Array | undefined;
+
+  /**
+   * Whether the records have no value. This includes records that a change of share.fair.by has not reached.
+   *
+   * @generated from field: bool is_unnamed = 2;
+   */
+  isUnnamed: boolean;
+
+  /**
+   * The records that wait for a worker.
+   *
+   * @generated from field: int64 waiting = 3;
+   */
+  waiting: bigint;
+
+  /**
+   * The records that are locked.
+   *
+   * @generated from field: int64 locked = 4;
+   */
+  locked: bigint;
+
+  /**
+   * The records that wait for the end of a pause.
+   *
+   * @generated from field: int64 retrying = 5;
+   */
+  retrying: bigint;
+
+  /**
+   * The topic of one of the records.
+   *
+   * @generated from field: string topic = 6;
+   */
+  topic: string;
+
+  /**
+   * That record's partition.
+   *
+   * @generated from field: int32 partition = 7;
+   */
+  partition: number;
+
+  /**
+   * That record's offset.
+   *
+   * @generated from field: int64 offset = 8;
+   */
+  offset: bigint;
+};
+
+/**
+ * Describes the message thalweg.v1.QueueTenant.
+ * Use `create(QueueTenantSchema)` to create a new message.
+ */
+export const QueueTenantSchema: GenMessage<QueueTenant> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_queue, 19);
 
 /**
  * A worker of a queue.
@@ -790,7 +918,7 @@ export type QueueWorker = Message<"thalweg.v1.QueueWorker"> & {
  * Use `create(QueueWorkerSchema)` to create a new message.
  */
 export const QueueWorkerSchema: GenMessage<QueueWorker> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_queue, 18);
+  messageDesc(file_thalweg_v1_queue, 20);
 
 /**
  * The state of a queue in one partition.
@@ -820,8 +948,8 @@ export type QueuePartition = Message<"thalweg.v1.QueuePartition"> & {
   startOffset?: bigint | undefined;
 
   /**
-   * The records that wait for a worker. Behind `scanned_offset`, each offset counts, also those of markers and
-   * aborted records.
+   * The records that wait for a worker. Behind `scanned_offset`, each offset counts, also those of markers,
+   * aborted records, and records that the filter has not tested yet.
    *
    * @generated from field: int64 waiting = 4;
    */
@@ -892,7 +1020,7 @@ export type QueuePartition = Message<"thalweg.v1.QueuePartition"> & {
   logEndOffset?: bigint | undefined;
 
   /**
-   * How many records were accepted. This total and the next two are absent below feature level 19.
+   * How many records were accepted.
    *
    * @generated from field: optional int64 accepted_total = 14;
    */
@@ -913,6 +1041,29 @@ export type QueuePartition = Message<"thalweg.v1.QueuePartition"> & {
    * @generated from field: optional int64 expired_total = 16;
    */
   expiredTotal?: bigint | undefined;
+
+  /**
+   * How many records the queue's filter has skipped.
+   *
+   * @generated from field: optional int64 skipped_total = 17;
+   */
+  skippedTotal?: bigint | undefined;
+
+  /**
+   * The rank of the topic in share.priority: 1 is the highest, and the topics that it does not name share the last
+   * rank. 0: the queue has no priorities.
+   *
+   * @generated from field: uint32 priority = 18;
+   */
+  priority: number;
+
+  /**
+   * Whether a queue with fairness or a filter has reached the limit of its look-ahead. Tenants behind `scanned_offset`
+   * then wait until the queue reaches them, and `waiting` includes records that the filter may skip.
+   *
+   * @generated from field: bool is_lookahead_full = 19;
+   */
+  isLookaheadFull: boolean;
 };
 
 /**
@@ -920,7 +1071,7 @@ export type QueuePartition = Message<"thalweg.v1.QueuePartition"> & {
  * Use `create(QueuePartitionSchema)` to create a new message.
  */
 export const QueuePartitionSchema: GenMessage<QueuePartition> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_queue, 19);
+  messageDesc(file_thalweg_v1_queue, 21);
 
 /**
  * Selects dead records.
@@ -962,7 +1113,7 @@ export type ListDeadRecordsRequest = Message<"thalweg.v1.ListDeadRecordsRequest"
  * Use `create(ListDeadRecordsRequestSchema)` to create a new message.
  */
 export const ListDeadRecordsRequestSchema: GenMessage<ListDeadRecordsRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_queue, 20);
+  messageDesc(file_thalweg_v1_queue, 22);
 
 /**
  * A page of dead records.
@@ -997,7 +1148,7 @@ export type ListDeadRecordsResponse = Message<"thalweg.v1.ListDeadRecordsRespons
  * Use `create(ListDeadRecordsResponseSchema)` to create a new message.
  */
 export const ListDeadRecordsResponseSchema: GenMessage<ListDeadRecordsResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_queue, 21);
+  messageDesc(file_thalweg_v1_queue, 23);
 
 /**
  * Dead records with consecutive offsets.
@@ -1060,7 +1211,7 @@ export type DeadRecords = Message<"thalweg.v1.DeadRecords"> & {
  * Use `create(DeadRecordsSchema)` to create a new message.
  */
 export const DeadRecordsSchema: GenMessage<DeadRecords> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_queue, 22);
+  messageDesc(file_thalweg_v1_queue, 24);
 
 /**
  * Selects the dead records to deliver again.
@@ -1102,7 +1253,7 @@ export type RetryDeadRecordsRequest = Message<"thalweg.v1.RetryDeadRecordsReques
  * Use `create(RetryDeadRecordsRequestSchema)` to create a new message.
  */
 export const RetryDeadRecordsRequestSchema: GenMessage<RetryDeadRecordsRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_queue, 23);
+  messageDesc(file_thalweg_v1_queue, 25);
 
 /**
  * The result of sending dead records back.
@@ -1131,7 +1282,7 @@ export type RetryDeadRecordsResponse = Message<"thalweg.v1.RetryDeadRecordsRespo
  * Use `create(RetryDeadRecordsResponseSchema)` to create a new message.
  */
 export const RetryDeadRecordsResponseSchema: GenMessage<RetryDeadRecordsResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_queue, 24);
+  messageDesc(file_thalweg_v1_queue, 26);
 
 /**
  * One step of a redrive.
@@ -1189,7 +1340,7 @@ export type RedriveDeadLettersRequest = Message<"thalweg.v1.RedriveDeadLettersRe
  * Use `create(RedriveDeadLettersRequestSchema)` to create a new message.
  */
 export const RedriveDeadLettersRequestSchema: GenMessage<RedriveDeadLettersRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_queue, 25);
+  messageDesc(file_thalweg_v1_queue, 27);
 
 /**
  * The result of one step of a redrive.
@@ -1245,7 +1396,7 @@ export type RedriveDeadLettersResponse = Message<"thalweg.v1.RedriveDeadLettersR
  * Use `create(RedriveDeadLettersResponseSchema)` to create a new message.
  */
 export const RedriveDeadLettersResponseSchema: GenMessage<RedriveDeadLettersResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_queue, 26);
+  messageDesc(file_thalweg_v1_queue, 28);
 
 /**
  * How far a redrive has come. Pass it on unchanged.
@@ -1287,7 +1438,7 @@ export type RedrivePosition = Message<"thalweg.v1.RedrivePosition"> & {
  * Use `create(RedrivePositionSchema)` to create a new message.
  */
 export const RedrivePositionSchema: GenMessage<RedrivePosition> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_queue, 27);
+  messageDesc(file_thalweg_v1_queue, 29);
 
 /**
  * A letter that a redrive could not write to its topic.
@@ -1329,7 +1480,7 @@ export type RefusedLetter = Message<"thalweg.v1.RefusedLetter"> & {
  * Use `create(RefusedLetterSchema)` to create a new message.
  */
 export const RefusedLetterSchema: GenMessage<RefusedLetter> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_queue, 28);
+  messageDesc(file_thalweg_v1_queue, 30);
 
 /**
  * Names a dead record.
@@ -1371,7 +1522,7 @@ export type GetDeadRecordRequest = Message<"thalweg.v1.GetDeadRecordRequest"> & 
  * Use `create(GetDeadRecordRequestSchema)` to create a new message.
  */
 export const GetDeadRecordRequestSchema: GenMessage<GetDeadRecordRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_queue, 29);
+  messageDesc(file_thalweg_v1_queue, 31);
 
 /**
  * A dead record.
@@ -1399,7 +1550,7 @@ export type GetDeadRecordResponse = Message<"thalweg.v1.GetDeadRecordResponse"> 
  * Use `create(GetDeadRecordResponseSchema)` to create a new message.
  */
 export const GetDeadRecordResponseSchema: GenMessage<GetDeadRecordResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_queue, 30);
+  messageDesc(file_thalweg_v1_queue, 32);
 
 /**
  * Selects the dead records to give up. It needs either `offset` or `all`.
@@ -1448,7 +1599,7 @@ export type DiscardDeadRecordsRequest = Message<"thalweg.v1.DiscardDeadRecordsRe
  * Use `create(DiscardDeadRecordsRequestSchema)` to create a new message.
  */
 export const DiscardDeadRecordsRequestSchema: GenMessage<DiscardDeadRecordsRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_queue, 31);
+  messageDesc(file_thalweg_v1_queue, 33);
 
 /**
  * The result of giving up dead records.
@@ -1469,7 +1620,7 @@ export type DiscardDeadRecordsResponse = Message<"thalweg.v1.DiscardDeadRecordsR
  * Use `create(DiscardDeadRecordsResponseSchema)` to create a new message.
  */
 export const DiscardDeadRecordsResponseSchema: GenMessage<DiscardDeadRecordsResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_queue, 32);
+  messageDesc(file_thalweg_v1_queue, 34);
 
 /**
  * What a worker does with a locked record.
@@ -1522,8 +1673,7 @@ export enum Outcome {
   RETURN = 5,
 
   /**
-   * The work must wait. The record is delivered again after `duration_ms`, and this delivery does not count. Needs
-   * feature level 19.
+   * The work must wait. The record is delivered again after `duration_ms`, and this delivery does not count.
    *
    * @generated from enum value: OUTCOME_SNOOZE = 6;
    */
@@ -1542,8 +1692,7 @@ export const OutcomeSchema: GenEnum<Outcome> = /*@__PURE__*/
  *
  * Queues and consumer groups share their ids and their rights. A queue exists from its first worker or setting on.
  * GroupService lists, resets and deletes queues. Any broker accepts every call.
- * Errors of all calls: WRONG_GROUP_KIND (the id belongs to a consumer group), COORDINATOR_NOT_AVAILABLE,
- * INCOMPATIBLE_FEATURE_LEVEL.
+ * Errors of all calls: WRONG_GROUP_KIND (the id belongs to a consumer group), COORDINATOR_NOT_AVAILABLE.
  *
  * @generated from service thalweg.v1.QueueService
  */
@@ -1576,7 +1725,7 @@ export const QueueService: GenService<{
   },
   /**
    * Accepts, releases, rejects or renews locked records. Answers when that is durable.
-   * Errors of single settlements: LOCK_LOST, INCOMPATIBLE_FEATURE_LEVEL.
+   * Errors of single settlements: LOCK_LOST.
    *
    * @generated from rpc thalweg.v1.QueueService.Settle
    */
@@ -1587,8 +1736,10 @@ export const QueueService: GenService<{
   },
   /**
    * Changes settings of a queue, and creates the queue if necessary. Needs the right alter-configs on the group, and
-   * the right to write to a dead-letter topic that it names.
-   * Errors: INVALID_CONFIG, GROUP_NOT_EMPTY (the change needs a queue without unsettled records).
+   * the right to write to a dead-letter topic that it names. A change of share.filter needs the right to read the
+   * queue's topics. share.priority adds its topics to the queue, which needs the right to read them and the group.
+   * Errors: INVALID_CONFIG, GROUP_NOT_EMPTY (the change needs a queue without unsettled records), UNSUPPORTED (a
+   * filter, priorities or fairness below feature level 20).
    *
    * @generated from rpc thalweg.v1.QueueService.ConfigureQueue
    */
@@ -1632,7 +1783,7 @@ export const QueueService: GenService<{
     output: typeof RetryDeadRecordsResponseSchema;
   },
   /**
-   * Writes the letters in a queue's dead-letter topic to their topics and partitions again, where consumer groups read
+   * Writes the letters in a queue's dead-letter topic to their topics and partitions again. No other reader gets
    * them. Only records that are still dead are written, once each, and they are then no longer dead. The first call
    * only notes which letters exist. Repeat it with each answer's `resume`, and add up the counts. Safe to retry.
    * Errors: UNKNOWN_GROUP, UNKNOWN_TOPIC, INVALID_CONFIG (the queue has no dead-letter topic).

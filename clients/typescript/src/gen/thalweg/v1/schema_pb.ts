@@ -921,7 +921,7 @@ export type DecodeRecordsResponse = Message<"thalweg.v1.DecodeRecordsResponse"> 
   records: DecodedRecord[];
 
   /**
-   * Whether times are ISO 8601 text. A broker before 0.11.0 ignores the request for that.
+   * Whether times are ISO 8601 text.
    *
    * @generated from field: bool iso_times = 2;
    */
@@ -1141,7 +1141,7 @@ export type EncodeValuesResponse = Message<"thalweg.v1.EncodeValuesResponse"> & 
   version: number;
 
   /**
-   * Whether `origins` was applied. A broker before 0.11.0 ignores it.
+   * Whether `origins` was applied.
    *
    * @generated from field: bool used_origins = 4;
    */
@@ -1570,7 +1570,7 @@ export const SubjectModeSchema: GenEnum<SubjectMode> = /*@__PURE__*/
  * The schema registry. A schema has an id, which records name. A subject is a list of versions, and each version is
  * a schema. The subjects of a topic are usually TOPIC-key and TOPIC-value.
  *
- * All calls can fail with INCOMPATIBLE_FEATURE_LEVEL, COORDINATOR_NOT_AVAILABLE and THROTTLED. A change is durable
+ * All calls can fail with COORDINATOR_NOT_AVAILABLE and THROTTLED. A change is durable
  * when it is answered. A change that fails with REQUEST_TIMED_OUT may have happened.
  *
  * @generated from service thalweg.v1.SchemaService

@@ -18,7 +18,7 @@ import java.util.concurrent.atomic.AtomicInteger;
  * <p>Prints each record as PARTITION, OFFSET and VALUE between tabs, and what happens to the member on standard error.
  */
 final class Consume {
-  public static void main(String[] arguments) throws InterruptedException, IOException {
+  static void main(String[] arguments) throws InterruptedException, IOException {
     Args args = Args.parse(arguments);
     MemberOptions options =
         MemberOptions.newBuilder()
@@ -48,7 +48,7 @@ final class Consume {
                   try {
                     left.await();
                     Runtime.getRuntime().halt(status.get());
-                  } catch (InterruptedException interrupted) {
+                  } catch (InterruptedException _) {
                     Thread.currentThread().interrupt();
                   }
                 }));

@@ -22,7 +22,7 @@ final class Produce {
   /** Records of one request. */
   private static final long BATCH = 500;
 
-  public static void main(String[] arguments) throws IOException {
+  static void main(String[] arguments) throws IOException {
     Args args = Args.parse(arguments);
     String endpoint = args.text("endpoint", "127.0.0.1:9292");
     String topic = args.text("topic", "orders"); // is created if it does not exist
