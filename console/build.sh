@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks the types of the console, and builds it into src/http/assets. With --check, fails if the committed files differ.
+# Checks the types of the console, and builds it into src/protocols/http/assets. With --check, fails if the committed files differ.
 # With --install, only installs the packages and the stubs.
 set -euo pipefail
 cd "$(dirname "$0")"
@@ -29,11 +29,11 @@ cp src/index.html src/icon.svg "$out"
     cat node_modules/preact/LICENSE
 } > "$out/licenses.txt"
 
-assets=../src/http/assets
+assets=../src/protocols/http/assets
 if [ "${1:-}" != --check ]; then
     mkdir -p $assets
     cp "$out"/* $assets
 elif ! diff --recursive --brief "$out" $assets; then
-    echo "failed: the files in src/http/assets are not current; run \`just console\`"
+    echo "failed: the files in src/protocols/http/assets are not current; run \`just console\`"
     exit 1
 fi

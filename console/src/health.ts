@@ -43,6 +43,11 @@ export function assess(cluster: DescribeClusterResponse): Finding | undefined {
       next: remedy || "The cluster repairs this by itself.",
     };
   }
+  const [obstacle] = cluster.balancerObstacles;
+  // A broker that is down comes first, because it is often the cause.
+  if (obstacle && down.length === 0) {
+    return { tone: "warning", state: "The balancer is stalled.", next: fullSentence(obstacle.message) };
+  }
   if (short > 0) {
     const state = downAnd(`${plural(short, "partition is", "partitions are")} under-replicated.`);
     return { tone: "warning", state, next: down.length > 0 ? start : "Wait until the replicas have caught up." };

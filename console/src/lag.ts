@@ -2,7 +2,7 @@
 import { type GroupDescription, type GroupPartition, GroupState } from "../gen/group_pb.js";
 import { ago, count, duration, plural, sum } from "./format.js";
 import type { Finding } from "./health.js";
-import { hasOldCommit, lastCommit, type Progress, type Seen, STUCK_MS, totalLag } from "./progress.js";
+import { hasOldCommit, hasPartialLag, lastCommit, type Progress, type Seen, STUCK_MS, totalLag } from "./progress.js";
 
 /** After this time before an open transaction, a group seems to wait for it. */
 const HELD_MS = 6000;
@@ -25,6 +25,11 @@ const neutral = (state: string, next: string): Finding => ({ tone: "neutral", st
 const nameOf = ({ topic, partition }: GroupPartition): string => `partition ${partition} of ${topic}`;
 const isWaiting = ({ partition, ahead }: Seen): boolean =>
   !!partition.lag && ahead !== "markers" && ahead !== "aborted";
+
+const onlyHidden: Check = ({ group }) =>
+  group.hasHiddenTopics && group.partitions.length === 0
+    ? neutral("The group reads only topics that you may not see.", "So its lag is not known.")
+    : undefined;
 
 const noOffsets: Check = ({ group }) => {
   if (group.partitions.length > 0 && (group.uncommitted.length > 0 || lastCommit(group))) return undefined;
@@ -191,22 +196,22 @@ const onlyMarkers: Check = ({ group, partitions }) => {
   };
 };
 
-/** The most urgent finding about a group. With `mayMissTopics`, the user may lack the right to see some of its topics. */
-export function explainLag(progress: Progress, mayMissTopics: boolean): Finding {
+/** The most urgent finding about a group. */
+export function explainLag(progress: Progress): Finding {
   const finding = findCause(progress);
-  if (!mayMissTopics || finding.tone !== "good") return finding;
+  if (!progress.group.hasHiddenTopics || finding.tone !== "good") return finding;
   const more = finding.next === NOTHING_TO_DO ? "" : ` ${finding.next}`;
-  return { ...finding, next: `This holds for the topics that you may see.${more}` };
+  return neutral(finding.state, `This holds only for the topics that you may see. The group also reads others.${more}`);
 }
 
 function findCause(progress: Progress): Finding {
   const { group, partitions } = progress;
-  const behind = `The group is ${group.uncommitted.length > 0 ? "at least " : ""}${plural(totalLag(group) ?? 0, "record")} behind`;
+  const behind = `The group is ${hasPartialLag(group) ? "at least " : ""}${plural(totalLag(group) ?? 0, "record")} behind`;
   const waits = partitions.some(isWaiting);
   const causes = waits
     ? [noMembers, away, rebalance, unread, held, stuck, tooSlow, uncommitted, moving]
     : [uncommitted, deleted, onlyMarkers];
-  for (const check of [noOffsets, noLeader, beyondEnd, ...causes]) {
+  for (const check of [onlyHidden, noOffsets, noLeader, beyondEnd, ...causes]) {
     const finding = check(progress, behind);
     if (finding) return finding;
   }

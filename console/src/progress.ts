@@ -46,19 +46,24 @@ export interface Progress {
 
 /**
  * The lag of these partitions, by the rule of the command line and the metrics. `undefined` if it is not known. With
- * `hasUncommitted`, other partitions have records and no offset, so a lag of 0 says nothing.
+ * `isPartial`, the lag of other partitions is missing, so a lag of 0 says nothing.
  */
-export function lagOf(partitions: GroupPartition[], hasUncommitted: boolean): number | undefined {
+export function lagOf(partitions: GroupPartition[], isPartial: boolean): number | undefined {
   const committed = partitions.filter((one) => one.committedOffset !== undefined);
   if (committed.some((one) => one.lag === undefined) || (partitions.length > 0 && committed.length === 0))
     return undefined;
   const lag = sum(committed, (one) => one.lag);
-  return lag > 0 || !hasUncommitted ? lag : undefined;
+  return lag > 0 || !isPartial ? lag : undefined;
 }
 
-/** The lag of a whole group. */
+/** Whether the group's lag leaves partitions out: they have no committed offset, or the user may not see them. */
+export function hasPartialLag(group: GroupDescription): boolean {
+  return group.uncommitted.length > 0 || group.hasHiddenTopics;
+}
+
+/** The lag of a whole group. It is a lower bound if `hasPartialLag` holds. */
 export function totalLag(group: GroupDescription): number | undefined {
-  return lagOf(group.partitions, group.uncommitted.length > 0);
+  return lagOf(group.partitions, hasPartialLag(group));
 }
 
 /** The time of the group's newest commit. */

@@ -37,6 +37,12 @@ export function totalsOf(partitions: QueuePartition[]): Totals {
   };
 }
 
+/** Adds up a whole queue. Without a backlog, it may have more partitions than the user sees. */
+export function totalsOfQueue({ partitions, backlog }: DescribeQueueResponse): Totals {
+  const totals = totalsOf(partitions);
+  return { ...totals, isPartial: totals.isPartial || backlog === undefined };
+}
+
 /** The queue's dead-letter topic. Empty if it has none. */
 export function deadLetterTopic(queue: DescribeQueueResponse): string {
   return queue.settings.find((setting) => setting.name === DEAD_LETTER_TOPIC)?.value ?? "";

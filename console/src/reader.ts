@@ -125,7 +125,7 @@ export async function readFirst(
   notes: Set<string> = new Set(),
 ): Promise<Row | undefined> {
   const decoding = { isOn: true, notes };
-  for (let rest: Range | undefined = range; rest; ) {
+  for (let rest: Range | undefined = range; rest;) {
     const [result]: SearchResult[] = await search(
       { ...source, filter: "" },
       [rest],

@@ -27,7 +27,7 @@ export async function describeCaller(options?: { signal: AbortSignal }): Promise
 /** Why the login has ended, from the broker's `message`. Empty if there was none. */
 export function whyEnded(message: string, wasLoggedIn: boolean): string {
   const expiresAt = Number(storage()?.getItem(EXPIRY_KEY) ?? Number.NaN);
-  if (!message.startsWith("the token") && !message.includes("feature level")) {
+  if (!message.startsWith("the token")) {
     return wasLoggedIn ? "You have logged out in another tab, or the browser has removed its cookie." : "";
   }
   if (expiresAt <= Date.now()) return `It has expired at ${localTime(expiresAt)}.`;

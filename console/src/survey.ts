@@ -99,7 +99,7 @@ function queueCheck(): Check {
 
 function checkGroup(progress: Progress): Checked {
   if (lacksLeader(progress.group)) return { concerns: [], gaps: [gap("Some groups", NO_LEADER)] };
-  const finding = explainLag(progress, false);
+  const finding = explainLag(progress);
   const isListed = finding.tone === "warning" || mayHang(progress);
   return { concerns: isListed ? [concern("Group", progress.group.groupId, finding)] : [], gaps: [] };
 }

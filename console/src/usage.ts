@@ -22,8 +22,6 @@ export interface Rates {
 export interface Figures {
   /** The size on the disks and in the object store. A record that is in both counts once. */
   totalBytes: number;
-  /** Whether an older broker has records in the object store. `totalBytes` is then a lower bound. */
-  lacksTotal: boolean;
   logBytes: number;
   offsets: number;
   remoteBytes: number;
@@ -68,8 +66,7 @@ function figuresOf(topic: string, at: number, brokers: BrokerUsage[], last: Repo
   }
   const usages = brokers.flatMap((broker) => find(broker, topic) ?? []);
   return {
-    totalBytes: sum(usages, (one) => one.totalBytes ?? Math.max(Number(one.logBytes), Number(one.remoteBytes))),
-    lacksTotal: usages.some((one) => one.totalBytes === undefined && one.remoteBytes > 0n),
+    totalBytes: sum(usages, (one) => one.totalBytes ?? 0n),
     logBytes: sum(usages, (one) => one.logBytes),
     offsets: sum(usages, (one) => one.offsets),
     remoteBytes: sum(usages, (one) => one.remoteBytes),

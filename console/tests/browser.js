@@ -1,4 +1,4 @@
-// What the tests share. scripts/check-console starts the clusters and sets the variables.
+// What the tests share. tools/check-console starts the clusters and sets the variables.
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { readFileSync } from "node:fs";

@@ -8,7 +8,7 @@ import { audit, browser, button, link, open, sees, visit } from "./browser.js";
 after(() => browser.close());
 
 const [{ text }] = buildSync({ entryPoints: ["src/delay.ts"], bundle: true, format: "esm", write: false }).outputFiles;
-const { cancelledText, delayMs, writeOptions } = await import(`data:text/javascript,${encodeURIComponent(text)}`);
+const { delayMs, writeOptions } = await import(`data:text/javascript,${encodeURIComponent(text)}`);
 
 const MARKUP = "<img src=x onerror=alert(1)>";
 
@@ -29,11 +29,6 @@ test("the form's values become the fields of a write", () => {
   assert.throws(() => writeOptions({ partition: "", expected: "0" }, 2), /needs a partition/);
   assert.throws(() => writeOptions({ expected: "-1" }, 1), /whole number/);
   assert.throws(() => writeOptions({ delayId: "a" }, 1), /needs a delay/);
-});
-
-test("a cancellation says if it came too late", () => {
-  assert.match(cancelledText({ cancelled: 0n, tooLate: 0n }), /^No such record waits/);
-  assert.match(cancelledText({ cancelled: 2n, tooLate: 1n }), /^Cancelled 2 records. The delivery of 1 record had/);
 });
 
 test("a write conflicts, and delayed records are written, found and cancelled, also after their topic's deletion", () => {
@@ -68,6 +63,17 @@ test("a write conflicts, and delayed records are written, found and cancelled, a
     await button(page, `Cancel ${MARKUP}`).click();
     await button(dialog, "Remove for ever").click();
     await sees(page, "Cancelled 1 record.");
+
+    // The record leaves while its dialog is open. The list stays as it is until the answer.
+    open.run("produce reminders --delay 1h --delay-id gone", "gone\n");
+    await page.getByLabel("Find by id").fill("gone");
+    await button(page, "Cancel gone").click();
+    await page.route("**/ListDelayedRecords", () => {});
+    open.run("delayed cancel reminders gone");
+    await button(dialog, "Remove for ever").click();
+    await sees(dialog.getByRole("alert"), "gone");
+    await page.keyboard.press("Escape");
+    await page.unrouteAll({ behavior: "ignoreErrors" });
 
     open.run("topic delete reminders");
     await page.goto(`${open.url}/#/topics`);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { after, describe, test } from "node:test";
-import { audit, browser, button, open, sees, until, visit } from "./browser.js";
+import { audit, browser, button, open, secured, sees, until, visit } from "./browser.js";
 
 after(() => browser.close());
 
@@ -152,9 +152,15 @@ async function diagnoses(page, kind, context) {
   await says(`no member reads ${other}.`);
   open.run(`topic delete ${other}`);
 
-  await members("commit", topic, 1, 501);
-  await says(`The committed offset is beyond the end of partition 1 of ${topic}.`);
-  await write(topic, 1, 1);
+  // Only Kafka's port accepts an offset beyond the end.
+  if (kind === "grpc") {
+    await write(topic, 1, 1);
+    await members("commit", topic, 1, 501);
+  } else {
+    await members("commit", topic, 1, 501);
+    await says(`The committed offset is beyond the end of partition 1 of ${topic}.`);
+    await write(topic, 1, 1);
+  }
   await says(DONE);
 
   // A static member that has stopped. With the classic protocol, it leaves without a word.
@@ -197,4 +203,21 @@ test("chosen partitions get exactly the offsets of the preview, and one record i
     await button(dialog, "Skip").click();
     await sees(page, "Skipped offset 2");
     assert.deepEqual(await offsets(), [3, 5, 1]);
+  }));
+
+test("a group shows its filter, and does not seem done if it has topics that the user may not see", () =>
+  visit(secured, "groups/partly", async (page) => {
+    secured.run("topic create partly-seen partly-hidden --partitions 1");
+    secured.run("produce partly-hidden", "unread\n");
+    secured.run("group reset-offsets partly --topic partly-seen --topic partly-hidden --to-earliest --execute");
+    secured.run("group configure partly --filter key=wanted");
+    secured.run("acl add onlooker describe group:partly");
+    secured.run("acl add onlooker read partly-seen");
+    await button(page, "Use a token instead").click();
+    await page.getByLabel("Token").fill(secured.run("token create onlooker").trim());
+    await button(page, "Log in").click();
+    await sees(page, "This holds only for the topics that you may see.");
+    await sees(page.locator(".stats > div", { hasText: "Lag" }), /unknown/i);
+    await sees(page, "key=wanted");
+    await audit(page);
   }));

@@ -140,7 +140,7 @@ test("the overview shows each state of the backups, and their problems", () =>
     await sees(page.getByRole("row", { name: message }), "see the runbook");
     await audit(page);
 
-    // An older broker, or a caller who may not describe the cluster.
+    // A caller who may not describe the cluster.
     changes = { backup: undefined };
     await says(ALL_WELL);
     assert.equal(await lastBackup(page).count(), 0);

@@ -93,9 +93,10 @@ test("a queue is configured, names its problem and its worker, and is reset and 
     };
     open.run("topic create scans scans-failed --partitions 1");
     open.run("produce scans", "one\ntwo\nthree\n");
-    open.run("queue configure scanners");
+    open.run("queue configure scanners --filter value!=none --fair-by header.tenant");
     const says = await watch(page, open.url, "queues/scanners?tab=settings");
     await sees(page, "The queue reads no topic yet.");
+    open.run("queue configure scanners --priority scans:9");
     await edit("share.record.lock.duration.ms", "10ms");
     await sees(dialog.getByRole("alert"), "from 1000");
     await dialog.getByLabel("Value").fill("2 minutes");
@@ -103,6 +104,9 @@ test("a queue is configured, names its problem and its worker, and is reset and 
     await sees(page, "120000 ms");
     await edit(DEAD_LETTER_TOPIC, "scans-failed");
     await sees(page.getByRole("table"), "scans-failed");
+    const { settings } = await described("scanners");
+    const kept = ["share.filter", "share.priority", "share.fair.by"].map((name) => settings[name]);
+    assert.deepEqual(kept, ["value!=none", "scans:9", "header.tenant"]);
 
     open.run("topic delete scans-failed");
     await take("scanners", "scans", 1, { outcome: "reject" });
@@ -119,6 +123,7 @@ test("a queue is configured, names its problem and its worker, and is reset and 
     await button(page, "Reset queue").click();
     await sees(dialog, "The queue has 1 worker.");
     worker.kill("SIGINT");
+    open.run("queue discard scanners --all");
     await dialog.getByLabel("Move to").selectOption("earliest");
     await says("Delivers all from 0 on");
     await audit(page);

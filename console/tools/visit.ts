@@ -1,5 +1,5 @@
 /**
- * Opens the main views of `scripts/console-demo`: `visit URL [FOLDER]`.
+ * Opens the main views of `tools/console-demo`: `visit URL [FOLDER]`.
  * With a folder, it saves pictures there. Otherwise it prints how long each view takes to load.
  */
 import { type Browser, chromium, type Page } from "playwright-core";

@@ -3,7 +3,12 @@ import type { JSX } from "preact";
 import { useRef } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
 import type { Reassignment } from "../../gen/admin_pb.js";
-import type { Broker, DescribeBrokerResponse, DescribeClusterResponse } from "../../gen/cluster_pb.js";
+import {
+  type Broker,
+  type DescribeBrokerResponse,
+  type DescribeClusterResponse,
+  ProblemKind,
+} from "../../gen/cluster_pb.js";
 import { admin, cluster } from "../api.js";
 import { bytes, count, duration, plural, sum } from "../format.js";
 import type { Finding } from "../health.js";
@@ -17,21 +22,31 @@ import { type Report, useClusterUsage } from "../usage.js";
 
 const OPERATE = onCluster(AccessOperation.OPERATE);
 
-function BrokerState({ broker }: { broker: Broker }): JSX.Element {
-  const stuck = broker.drainNowhereToGo + broker.drainOffline + broker.drainWaiting;
+function BrokerState({ broker, own }: { broker: Broker; own?: DescribeBrokerResponse }): JSX.Element {
+  const stuck =
+    broker.drainNowhereToGo + broker.drainNoRoom + broker.drainOffline + broker.drainWaiting + broker.drainDeleted;
   if (broker.fenced) return <Badge tone="bad">{broker.draining ? "Down, draining" : "Down"}</Badge>;
   if (broker.stopping) return <Badge tone="warning">Stopping</Badge>;
   if (!broker.draining) return <Badge tone="good">Running</Badge>;
+  if (own?.problems.some((problem) => problem.kind === ProblemKind.DATA_SET_ASIDE)) {
+    return <Badge tone="warning">Draining, data set aside</Badge>;
+  }
   if (broker.replicaCount === 0) return <Badge tone="neutral">Drained</Badge>;
   return <Badge tone="warning">{stuck > 0 ? `Draining, ${count(stuck)} stuck` : "Draining"}</Badge>;
 }
 
 /** Why replicas cannot leave a broker, and what to do. */
-function obstacles({ id, drainNowhereToGo, drainOffline, drainWaiting }: Broker): Finding[] {
+function obstacles({ id, drainNowhereToGo, drainNoRoom, drainOffline, drainWaiting, drainDeleted }: Broker): Finding[] {
   const causes: [replicas: number, cause: string, next: string][] = [
     [drainNowhereToGo, "no other broker can take them", "Add a broker, or give these topics fewer replicas."],
+    [
+      drainNoRoom,
+      "no other broker has enough free disk space",
+      "Add a broker or a disk, purge deleted topics, or shorten the retention.",
+    ],
     [drainOffline, "their partitions have no leader", "Start the brokers that hold them."],
     [drainWaiting, "another replica is on a broker that is down", "Start that broker."],
+    [drainDeleted, "their topics are deleted, and can still be undeleted", "Undelete or purge these topics."],
   ];
   return causes
     .filter(([replicas]) => replicas > 0)
@@ -107,7 +122,7 @@ export function BrokerTable({
   };
   const columns: Column<Broker>[] = [
     ["Broker", (broker) => <strong>{broker.id}</strong>],
-    ["State", (broker) => <BrokerState broker={broker} />],
+    ["State", (broker) => <BrokerState broker={broker} own={own(broker)} />],
     [
       "Address",
       (broker) => (

@@ -7,8 +7,8 @@ import { delays, toFailure } from "../api.js";
 import { LATE_DELIVERY_MS } from "../attention.js";
 import { sizeOf } from "../browse.js";
 import { decodeRows } from "../decode.js";
-import { cancelledText, delayMs, rescheduledText } from "../delay.js";
-import { bytes, count, duration, exactTime, localTime } from "../format.js";
+import { delayMs } from "../delay.js";
+import { bytes, count, duration, exactTime, localTime, plural } from "../format.js";
 import { type Loading, useLoad } from "../load.js";
 import type { Decodable } from "../reader.js";
 import { onTopic } from "../rights.js";
@@ -85,8 +85,9 @@ function CancelDialog({ topic, id, onDone, close }: CancelProps): JSX.Element {
   const isById = id !== undefined;
   const cancel = async (): Promise<string> => {
     const result = await delays.cancelDelayedRecords(isById ? { topic, ids: [id] } : { topic, undeliverable: true });
+    if (result.error) throw new Error(result.error.message);
     onDone();
-    return cancelledText(result);
+    return `Cancelled ${plural(result.cancelled, "record")}.`;
   };
   const what = isById ? `delayed records of ${topic} with the id “${id}”` : `undeliverable records of ${topic}`;
   return (
@@ -102,8 +103,9 @@ function RescheduleDialog({ topic, id, onDone, close }: Required<CancelProps>): 
   const reschedule = async ({ delay = "" }: Values): Promise<string> => {
     const afterMs = { case: "afterMs" as const, value: delayMs(delay) };
     const result = await delays.rescheduleDelayedRecords({ topic, ids: [id], due: afterMs });
+    if (result.error) throw new Error(result.error.message);
     onDone();
-    return rescheduledText(result);
+    return `Rescheduled ${plural(result.rescheduled, "record")}.`;
   };
   return (
     <Dialog title="Reschedule delayed records" submit="Reschedule" onSubmit={reschedule} close={close}>

@@ -78,6 +78,5 @@ export async function encode(
     // The request has one text, so its index says nothing.
     throw new Error(`The ${part} cannot be encoded: ${toFailure(error).message.replace(/^record at index 0: /, "")}`);
   });
-  if (origin && !answer.usedOrigins) throw new Error(`The broker is too old to keep the schema of the ${part}.`);
   return answer.values[0];
 }

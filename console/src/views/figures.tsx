@@ -24,7 +24,7 @@ export function Size({
   partitions: number;
 }): JSX.Element {
   if (!figures) return <None>…</None>;
-  const isPartial = figures.partitions < partitions || (of === "totalBytes" && figures.lacksTotal);
+  const isPartial = figures.partitions < partitions;
   return <Sum value={figures[of]} isPartial={isPartial} format={of === "offsets" ? count : bytes} />;
 }
 

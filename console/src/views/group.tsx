@@ -1,6 +1,5 @@
 /** One group: why it lags, its offsets and its members. */
 import type { JSX } from "preact";
-import { useContext } from "preact/hooks";
 import { AccessOperation } from "../../gen/access_pb.js";
 import { type GroupDescription, GroupKind, type GroupMember, type GroupPartition } from "../../gen/group_pb.js";
 import { checkItem, groups } from "../api.js";
@@ -8,7 +7,7 @@ import { compact, count, plural, sum } from "../format.js";
 import { explainLag } from "../lag.js";
 import { useLoad } from "../load.js";
 import { keyOf, lagOf, lastCommit, observe, type Progress, topicsOf } from "../progress.js";
-import { Caller, onGroup } from "../rights.js";
+import { onGroup } from "../rights.js";
 import { href } from "../route.js";
 import { Chart } from "../ui/chart.js";
 import { FilteredEmpty } from "../ui/filtered.js";
@@ -33,7 +32,7 @@ function DeleteDialog({ id, close }: Closable & { id: string }): JSX.Element {
   };
   return (
     <Dialog title={`Delete ${id}`} submit="Delete" isDangerous onSubmit={remove} close={close}>
-      <p>The group forgets where it was in all topics. No record is deleted.</p>
+      <p>The group forgets its filter, and where it was in all topics. No record is deleted.</p>
     </Dialog>
   );
 }
@@ -160,6 +159,15 @@ function Members({ group }: { group: GroupDescription }): JSX.Element {
   );
 }
 
+function Filter({ text }: { text: string }): JSX.Element {
+  const value = (
+    <small class="sentence">
+      <code>{text}</code>
+    </small>
+  );
+  return <Stats items={[["Filter", value]]} />;
+}
+
 /** The view of one group. */
 export function Group({ id }: { id: string }): JSX.Element {
   const watched = useLoad<Progress>(
@@ -171,8 +179,6 @@ export function Group({ id }: { id: string }): JSX.Element {
     },
     INTERVAL_MS,
   );
-  const caller = useContext(Caller);
-  const isLimited = !!caller?.principal && !caller.isSuperUser;
   const described = watched.value?.group;
   const actions = described && (
     <>
@@ -196,7 +202,7 @@ export function Group({ id }: { id: string }): JSX.Element {
       <Loaded from={watched}>
         {({ group, partitions, samples }) => (
           <>
-            {!watched.failure && <Banner {...explainLag({ group, partitions, samples }, isLimited)} />}
+            {!watched.failure && <Banner {...explainLag({ group, partitions, samples })} />}
             <Stats
               items={[
                 ["State", <GroupBadge key="state" state={group.state} />],
@@ -211,10 +217,11 @@ export function Group({ id }: { id: string }): JSX.Element {
                 ],
               ]}
             />
+            {group.filter && <Filter text={group.filter} />}
             <Card title="Lag since this view was opened">
               <Chart samples={samples} format={compact} lines={[["Records behind", (sample) => sample.lag]]} />
             </Card>
-            <Card title="Offsets" actions={isLimited && <small>Only topics that you may see</small>}>
+            <Card title="Offsets" actions={group.hasHiddenTopics && <small>Only topics that you may see</small>}>
               <Offsets group={group} onChanged={watched.reload} />
             </Card>
             <Card title="Members">

@@ -5,7 +5,7 @@ import { failedItems, groups } from "../api.js";
 import { count, plural } from "../format.js";
 import type { Tone } from "../health.js";
 import { useLoad } from "../load.js";
-import { lastCommit, totalLag } from "../progress.js";
+import { hasPartialLag, lastCommit, totalLag } from "../progress.js";
 import { href, type Params } from "../route.js";
 import { FilteredEmpty } from "../ui/filtered.js";
 import { Ago, Badge, Banner, Empty, FailedItems, Loaded, Name, None, Page, Sum, Unknown } from "../ui/parts.js";
@@ -28,8 +28,8 @@ export function GroupBadge({ state }: { state: GroupState }): JSX.Element {
 
 /** The lag of a group. */
 export function Lag({ group }: { group: GroupDescription }): JSX.Element {
-  if (group.partitions.length === 0) return <None />;
-  return <Sum value={totalLag(group)} isPartial={group.uncommitted.length > 0} format={count} />;
+  if (group.partitions.length === 0 && !group.hasHiddenTopics) return <None />;
+  return <Sum value={totalLag(group)} isPartial={hasPartialLag(group)} format={count} />;
 }
 
 /** The protocol of a group's members. */
@@ -46,8 +46,13 @@ function GroupTable({ listed, topic }: { listed: ListedGroup[]; topic: string })
     if (described.failure || result?.error) return <Unknown />;
     if (!result?.group) return <None>…</None>;
     const isShown = (one: { topic: string }): boolean => !topic || one.topic === topic;
-    const { partitions, uncommitted } = result.group;
-    return show({ ...result.group, partitions: partitions.filter(isShown), uncommitted: uncommitted.filter(isShown) });
+    const { partitions, uncommitted, hasHiddenTopics } = result.group;
+    return show({
+      ...result.group,
+      partitions: partitions.filter(isShown),
+      uncommitted: uncommitted.filter(isShown),
+      hasHiddenTopics: hasHiddenTopics && !topic,
+    });
   };
   const topics = (group: GroupDescription): JSX.Element => {
     const names = [...new Set(group.partitions.map((one) => one.topic))];

@@ -116,7 +116,7 @@ function Figures({ state, usage }: { state: DescribeClusterResponse; usage?: Rep
   const { brokers, offlinePartitions: offline, underReplicatedPartitions: short } = state;
   const running = brokers.filter((broker) => !broker.fenced).length;
   const total = usage?.figures.get("");
-  const isPartial = offline > 0 || !!usage?.silent.length || !!total?.lacksTotal;
+  const isPartial = offline > 0 || !!usage?.silent.length;
   const stored = <Sum value={total?.totalBytes} isPartial={isPartial} format={bytes} />;
   return (
     <Stats

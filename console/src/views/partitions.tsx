@@ -11,7 +11,7 @@ import { useLoad } from "../load.js";
 import { onTopic } from "../rights.js";
 import { href } from "../route.js";
 import { Action, type Closable, Dialog, Field, Tick, type Values } from "../ui/form.js";
-import { Badge, Card, FailedItems, None, Sum, Unknown, Warnings } from "../ui/parts.js";
+import { Badge, Card, FailedItems, None, Unknown, Warnings } from "../ui/parts.js";
 import { type Column, Table } from "../ui/table.js";
 
 interface Row {
@@ -46,11 +46,8 @@ const REPLICAS: Column<Row>[] = [
 
 const known = (value: bigint | undefined): JSX.Element | string => (value === undefined ? <Unknown /> : count(value));
 
-/** An older broker reports only the size on its disk. */
-function size({ offsets }: Row): JSX.Element {
-  const value = offsets?.totalBytes ?? offsets?.logBytes;
-  return <Sum value={Number(value ?? 0n)} isPartial={offsets?.totalBytes === undefined} format={bytes} />;
-}
+const size = ({ offsets }: Row): JSX.Element | string =>
+  offsets?.totalBytes === undefined ? <Unknown /> : bytes(Number(offsets.totalBytes));
 
 const OFFSETS: Column<Row>[] = [
   ["First offset", ({ offsets }) => known(offsets?.logStartOffset), "number"],

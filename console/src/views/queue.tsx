@@ -8,7 +8,7 @@ import { checkItem, groups, queues } from "../api.js";
 import { compact, count, plural, sum } from "../format.js";
 import { useLoad } from "../load.js";
 import { KEPT_SAMPLES, keyOf, topicsOf } from "../progress.js";
-import { explainQueue, loadQueue, PAUSED, type QueueState, type Totals, totalsOf } from "../queue.js";
+import { explainQueue, loadQueue, PAUSED, type QueueState, type Totals, totalsOf, totalsOfQueue } from "../queue.js";
 import { Caller, onGroup } from "../rights.js";
 import { href, type Params } from "../route.js";
 import { Chart } from "../ui/chart.js";
@@ -51,7 +51,8 @@ function DeleteDialog({ queue, close }: Closable & { queue: DescribeQueueRespons
       close={close}
     >
       {isBlocked && <HasMembers kind={GroupKind.QUEUE} members={queue.workers.length} />}
-      <p>The queue forgets its settings, and which records are done or dead. No record is deleted.</p>
+      <p>The queue forgets its settings, and which records are done. No record is deleted.</p>
+      <p>If it has dead records without a dead letter, send them back or discard them first.</p>
     </Dialog>
   );
 }
@@ -83,7 +84,7 @@ function PauseDialog({ groupId, isPaused, onDone, close }: PauseProps): JSX.Elem
 
 /** The numbers of records that have ended in each way, and of retries. */
 function Counters({ partitions }: { partitions: QueuePartition[] }): JSX.Element {
-  const total = (field: "acceptedTotal" | "retriedTotal" | "deadTotal" | "expiredTotal"): JSX.Element | string => {
+  const total = (field: `${"accepted" | "retried" | "dead" | "expired" | "skipped"}Total`): JSX.Element | string => {
     if (partitions.some((one) => one[field] === undefined)) return <Unknown />;
     return count(sum(partitions, (one) => one[field] ?? 0n));
   };
@@ -94,6 +95,7 @@ function Counters({ partitions }: { partitions: QueuePartition[] }): JSX.Element
         ["Retried so far", total("retriedTotal")],
         ["Died so far", total("deadTotal")],
         ["Expired so far", total("expiredTotal"), partitions.some((one) => one.expiredTotal) ? "warning" : undefined],
+        ["Skipped so far", total("skippedTotal")],
       ]}
     />
   );
@@ -201,7 +203,7 @@ function Tab({ queue, samples, params, isLimited, onChanged }: TabProps): JSX.El
 }
 
 function Summary({ queue }: { queue: DescribeQueueResponse }): JSX.Element {
-  const totals = totalsOf(queue.partitions);
+  const totals = totalsOfQueue(queue);
   return (
     <Stats
       items={[
@@ -222,7 +224,7 @@ export function Queue({ id, params }: { id: string; params: Params }): JSX.Eleme
     id,
     async (call, last) => {
       const state = await loadQueue(id, call);
-      const sample = { ...totalsOf(state.queue.partitions), at: Date.now() };
+      const sample = { ...totalsOfQueue(state.queue), at: Date.now() };
       return { ...state, samples: [...(last?.samples.slice(1 - KEPT_SAMPLES) ?? []), sample] };
     },
     INTERVAL_MS,

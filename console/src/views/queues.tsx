@@ -1,22 +1,18 @@
 /** The list of queues. Only the queues of the page are described. */
 import type { JSX } from "preact";
-import { AccessOperation } from "../../gen/access_pb.js";
 import { GroupKind, type ListedGroup } from "../../gen/group_pb.js";
 import type { DescribeQueueResponse, QueuePartition } from "../../gen/queue_pb.js";
-import { admin, groups, queues } from "../api.js";
+import { groups, queues } from "../api.js";
 import { count, duration, plural } from "../format.js";
 import { useLoad } from "../load.js";
 import { topicsOf } from "../progress.js";
-import { type Totals, totalsOf } from "../queue.js";
-import { onCluster, useMay } from "../rights.js";
+import { type Totals, totalsOf, totalsOfQueue } from "../queue.js";
 import { href, type Params } from "../route.js";
 import { FilteredEmpty } from "../ui/filtered.js";
 import { Badge, Banner, Empty, Loaded, Name, None, Page, Sum, Unknown } from "../ui/parts.js";
 import { type Column, Pages, Search, Table } from "../ui/table.js";
 
 const PAGE_SIZE = 25;
-/** The first feature level with queues. */
-const QUEUES_LEVEL = 15;
 
 /** The number of records that wait for a worker. */
 export function WaitingRecords({ totals }: { totals: Totals }): JSX.Element {
@@ -42,7 +38,8 @@ function QueueTable({ listed, topic }: { listed: ListedGroup[]; topic: string })
     descriptionOf(row)?.partitions.filter((one) => !topic || one.topic === topic);
   const of = (show: (totals: Totals, topics: string[]) => JSX.Element | string) => (row: ListedGroup) => {
     const partitions = partitionsOf(row);
-    if (partitions) return show(totalsOf(partitions), topicsOf(partitions));
+    const queue = descriptionOf(row);
+    if (queue && partitions) return show(topic ? totalsOf(partitions) : totalsOfQueue(queue), topicsOf(partitions));
     return described.value ? <Unknown /> : <None>…</None>;
   };
   const name = (row: ListedGroup): JSX.Element => (
@@ -73,15 +70,6 @@ function QueueTable({ listed, topic }: { listed: ListedGroup[]; topic: string })
 
 /** Says how to get a queue. */
 function NoQueue({ topic }: { topic: string }): JSX.Element {
-  const mayAsk = useMay(onCluster(AccessOperation.DESCRIBE));
-  const level = useLoad(`${mayAsk}`, async (call) => (mayAsk ? (await admin.describeFeatures({}, call)).level : 0), 0);
-  if (level.value && level.value < QUEUES_LEVEL) {
-    return (
-      <Empty title={`Queues need feature level ${QUEUES_LEVEL}, and the cluster has level ${level.value}.`}>
-        Raise it after all servers are upgraded: <code>thalweg cluster features upgrade</code>
-      </Empty>
-    );
-  }
   return (
     <FilteredEmpty by="GROUP" title={topic ? "No queue reads this topic." : "There is no queue yet."}>
       A queue appears with its first worker: <code>thalweg queue work NAME {topic || "TOPIC"}</code>
@@ -96,8 +84,7 @@ export function QueueList({ topic = "", params }: { topic?: string; params: Para
   const page = useLoad(JSON.stringify(request), (call) =>
     groups.listGroups({ ...request, kinds: [GroupKind.QUEUE] }, call),
   );
-  // An older broker lists consumer groups, whatever is wanted.
-  const listed = page.value?.groups.filter((group) => group.kind === GroupKind.QUEUE) ?? [];
+  const listed = page.value?.groups ?? [];
   const empty = q || after ? <Empty title="No queue matches." /> : <NoQueue topic={topic} />;
   const missing = page.value?.missingShards.length;
   return (

@@ -45,8 +45,8 @@ export function RedriveDialog({
       close={close}
     >
       <p>
-        The letters of records that are still dead are written to their topics again. The consumer groups of these
-        topics read them. Use this for records that their topics no longer have.
+        The letters of records that are still dead are written to their topics again. Only this queue gets them. Use
+        this for records that their topics no longer have.
       </p>
     </Dialog>
   );

@@ -138,7 +138,7 @@ export function ResetDialog({
       onSubmit={reset}
       close={close}
     >
-      {isQueue && <p>In the chosen partitions, the queue forgets which records are done, retrying or dead.</p>}
+      {isQueue && <p>The queue delivers all records from the new offsets on. Earlier dead records stay listed.</p>}
       <div class="columns">
         <Field label="Move to">
           <select name="to">

@@ -13,7 +13,7 @@ import { onTopic } from "../rights.js";
 import { PARTS, type Part, useTypedParts } from "../schema.js";
 import { toBytes } from "../text.js";
 import { BytesField } from "../ui/bytes.js";
-import { Action, type Closable, Dialog, Field, parsePairs, type Values } from "../ui/form.js";
+import { Action, type Closable, Dialog, Field, parsePairs, Tick, type Values } from "../ui/form.js";
 import { Icon } from "../ui/icon.js";
 import { Banner } from "../ui/parts.js";
 import { type Encoding, EncodingFields, encode } from "./encode.js";
@@ -166,6 +166,7 @@ function WriteDialog({ topic, original, close }: Closable & WriteProps): JSX.Ele
             <input name="expected" placeholder="Any" inputMode="numeric" autocomplete="off" />
           </Field>
         </div>
+        <Tick name="replace" label="Replace the waiting record" />
       </details>
       <HeaderRows headers={draft.headers} onChange={(headers) => setDraft({ ...draft, headers })} />
       <Field
