@@ -19,7 +19,7 @@ FROM base AS outside
 COPY root/ /
 COPY --chown=65532:65532 data/ /var/lib/thalweg/
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 # Paths of this machine stay out of the binary, so that the same sources give the same one.

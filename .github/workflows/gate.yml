@@ -12,7 +12,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         # The tests of upgrades build a release from the history.
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: ./.github/actions/tools

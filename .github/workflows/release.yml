@@ -15,13 +15,13 @@ jobs:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: { persist-credentials: false }
       - uses: ./.github/actions/tools
-      - run: test "$GITHUB_REF_NAME" = "v$(scripts/version)"
+      - run: test "$GITHUB_REF_NAME" = "v$(tools/version)"
       - run: deploy/release
-      - run: sudo --preserve-env env "PATH=$PATH" scripts/check-release
-      - uses: actions/upload-artifact@v4
+      - run: sudo --preserve-env env "PATH=$PATH" tools/check-release
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.runner }}
           path: target/release-files
@@ -31,7 +31,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
       # Both runners make the chart and the client packages. The copies of amd64 are published.
       - run: |
           cp ubuntu-24.04-arm/*arm64* ubuntu-24.04/

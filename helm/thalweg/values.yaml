@@ -57,7 +57,8 @@ log:
 # connections with and without TLS, because probes cannot use it.
 tls:
   # -- off, permissive (connections with and without TLS), required or auto. auto: a new installation requires TLS,
-  # and an existing release stays as it is. Change a running release from off to permissive, and then to required.
+  # and an existing release keeps permissive or required. A release without TLS must name its mode.
+  # Change a running release from off to permissive, and then to required.
   mode: auto
   # -- A Secret with the servers' certificate (tls.crt), its key (tls.key) and the certificate of the CA (ca.crt). The
   # chart's README lists the names that the certificate needs. Empty: see certManager.
@@ -85,7 +86,8 @@ tls:
 # -- Access control: who may do what (docs/guides/access-control.md).
 accessControl:
   # -- off, permissive (only log what would be refused), required or auto. auto: a new installation requires a
-  # credential and rights from each client, and an existing release stays as it is.
+  # credential and rights from each client, and an existing release keeps permissive or required. A release
+  # without access control must name its mode.
   mode: auto
   # -- The administrator's token, which may do everything.
   adminToken:
@@ -207,7 +209,22 @@ broker:
   # -- Number of brokers. New brokers get partitions automatically. Before you lower the number, drain the
   # brokers with the highest ids: `thalweg broker drain N`, and when they are stopped `thalweg broker
   # unregister N`. With the operator's Cluster resource (see operator.cluster), this happens automatically.
+  # With autoscaling: the minimum number.
   replicas: 3
+  # -- Changes the number of brokers with the load, one broker at a time. It removes a broker only if the data fits.
+  autoscaling:
+    # -- Whether to create an autoscaler. It needs operator.enabled, and a metrics server in the Kubernetes cluster.
+    enabled: false
+    # -- Maximum number of brokers. With broker.external, each of them has its Service from the start.
+    maxReplicas: 9
+    # -- Target CPU use, in percent of the requested CPU.
+    targetCPUUtilizationPercentage: 70
+    # -- Further metrics of the HorizontalPodAutoscaler. The one that asks for the most brokers wins.
+    extraMetrics: []
+    # -- Seconds of higher load before a broker is added.
+    scaleUpStabilizationSeconds: 300
+    # -- Seconds of lower load before a broker is removed. Its data moves with each removal.
+    scaleDownStabilizationSeconds: 1800
   # -- When a broker's pod is ready. in-sync: while its replicas are in sync, so that the disruption budget
   # protects min.insync.replicas. registered: as soon as it has registered.
   readiness: in-sync

@@ -274,6 +274,23 @@ tests:
               description: Records get wrong times, and may be kept for too long.
               runbook: docs/runbooks/wrong-clock.md
       - {eval_time: 30m, alertname: ThalwegWrongClock}
+  - name: the balancer stalls briefly, and then through a change of the leading controller
+    interval: 1m
+    input_series:
+      - {series: 'thalweg_controller_balancer_stalled{service="controller",node="1"}', values: '1x9 0x9 1x9 stale'}
+      - {series: 'thalweg_controller_balancer_stalled{service="controller",node="2"}', values: '_x30 1x9 0x10'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: ThalwegBalancerStalled}
+      - {eval_time: 30m, alertname: ThalwegBalancerStalled}
+      - eval_time: 37m
+        alertname: ThalwegBalancerStalled
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: The balancer cannot make necessary moves
+              description: A drain, a repair or the relief of a disk does not progress. thalweg cluster balancer names the obstacle.
+              runbook: docs/runbooks/balancer-stalled.md
+      - {eval_time: 45m, alertname: ThalwegBalancerStalled}
   - name: a certificate ends within 14 days
     interval: 1m
     input_series:
@@ -383,8 +400,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, node: "1", kind: held_retention}
             exp_annotations:
-              summary: Broker 1 keeps expired records for a queue that does not finish them
-              description: A queue is so far behind that retention will delete its jobs, it does not read the topic, or no coordinator answers. thalweg cluster health names the cause.
+              summary: Broker 1 keeps old records for a queue or group that is behind
+              description: A queue or group is so far behind that it will miss jobs or tombstones, a queue does not read the topic, or no coordinator answers. thalweg cluster health names the cause.
               runbook: docs/runbooks/queues.md
       - {eval_time: 30m, alertname: ThalwegRetentionHeld}
   - name: the memory for message ids is full for a moment

@@ -1,4 +1,4 @@
-# Alerts for problems that need a person. The annotation `runbook` names the page with the remedy. scripts/check-alerts checks this file.
+# Alerts for problems that need a person. The annotation `runbook` names the page with the remedy. tools/check-alerts checks this file.
 groups:
   - name: thalweg
     rules:
@@ -230,6 +230,14 @@ groups:
           summary: Transactions exceed their timeout again and again
           description: They are aborted. Until then, consumers with read_committed get no new records of their partitions.
           runbook: docs/runbooks/transaction-timeouts.md
+      - alert: ThalwegBalancerStalled
+        expr: max(thalweg_controller_balancer_stalled) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The balancer cannot make necessary moves
+          description: A drain, a repair or the relief of a disk does not progress. thalweg cluster balancer names the obstacle.
+          runbook: docs/runbooks/balancer-stalled.md
       - alert: ThalwegControllerDiskNearlyFull
         expr: thalweg_controller_disk_available_bytes < 1e9
         for: 5m
@@ -353,8 +361,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Broker {{ $labels.node }} keeps expired records for a queue that does not finish them"
-          description: A queue is so far behind that retention will delete its jobs, it does not read the topic, or no coordinator answers. thalweg cluster health names the cause.
+          summary: "Broker {{ $labels.node }} keeps old records for a queue or group that is behind"
+          description: A queue or group is so far behind that it will miss jobs or tombstones, a queue does not read the topic, or no coordinator answers. thalweg cluster health names the cause.
           runbook: docs/runbooks/queues.md
       # One partition can use only half of the limit.
       - alert: ThalwegMessageIdsNearLimit

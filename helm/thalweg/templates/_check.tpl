@@ -102,8 +102,8 @@
 {{- if and $kafka.enabled (or (has (int $kafka.port) $ports) (and $kafka.external (has (int $kafka.externalPort) (append $ports (int $kafka.port))))) -}}
 {{- $wrong = append $wrong "a port in broker.kafka is also another port of the broker: choose different ones" -}}
 {{- end -}}
-{{- $store := .Values.broker.objectStore | default dict -}}
-{{- $backup := .Values.broker.backup | default dict -}}
+{{- $store := .Values.broker.objectStore -}}
+{{- $backup := .Values.broker.backup -}}
 {{- $urls := compact (list $store.url $backup.url $backup.restoreFrom) -}}
 {{- $hasBucket := false -}}
 {{- $hasS3 := false -}}
@@ -126,7 +126,7 @@
 {{- if and (not $backup.url) (or $backup.interval $backup.retention) -}}
 {{- $wrong = append $wrong "broker.backup has an interval or a retention but no store: set broker.backup.url" -}}
 {{- end -}}
-{{- $restore := .Values.restore | default dict -}}
+{{- $restore := .Values.restore -}}
 {{- if $restore.enabled -}}
 {{- if not (or $backup.url $backup.restoreFrom) -}}
 {{- $wrong = append $wrong "restore.enabled needs the store that has the backup: set broker.backup.url, or broker.backup.restoreFrom to only read it" -}}
@@ -165,11 +165,11 @@
 {{- $wrong = append $wrong (printf "the brokers cannot reach the source of the mirror %s: allow all brokers of the source in its egress" .name) -}}
 {{- end -}}
 {{- end -}}
-{{- $account := .Values.broker.serviceAccount | default dict -}}
+{{- $account := .Values.broker.serviceAccount -}}
 {{- if and $account.annotations (not $account.create) -}}
 {{- $wrong = append $wrong "broker.serviceAccount.annotations needs broker.serviceAccount.create" -}}
 {{- end -}}
-{{- $http := include "thalweg.http" . | fromJson -}}
+{{- $http := .Values.broker.http -}}
 {{- $taken := concat $ports (ternary (list (int $kafka.port)) list $kafka.enabled) (ternary (list (int $kafka.externalPort)) list $kafka.external) -}}
 {{- if and $http.enabled (has (int $http.port) $taken) -}}
 {{- $wrong = append $wrong "broker.http.port is also another port of the broker: choose a different one" -}}
@@ -179,6 +179,18 @@
 {{- $distance := sub $kafka.firstNodePort $external.firstNodePort -}}
 {{- if or (gt (add $kafka.firstNodePort $count -1) 32767) (lt (max $distance (mul $distance -1)) $count) -}}
 {{- $wrong = append $wrong (printf "%d brokers need as many ports from broker.kafka.firstNodePort on, up to 32767 and apart from those of broker.external.firstNodePort: choose another one" $count) -}}
+{{- end -}}
+{{- end -}}
+
+{{- if $v.broker.autoscaling.enabled -}}
+{{- if or (not $v.operator.enabled) (eq $v.operator.cluster.create "never") -}}
+{{- $wrong = append $wrong "broker.autoscaling needs the operator, which drains brokers: set operator.enabled, and let operator.cluster.create be auto or always" -}}
+{{- end -}}
+{{- if gt $brokers (int $v.broker.autoscaling.maxReplicas) -}}
+{{- $wrong = append $wrong (printf "broker.replicas is %d and broker.autoscaling.maxReplicas %d: raise the latter" $brokers (int $v.broker.autoscaling.maxReplicas)) -}}
+{{- end -}}
+{{- if not (dig "requests" "cpu" "" $v.broker.resources) -}}
+{{- $wrong = append $wrong "broker.autoscaling measures CPU by what is requested: set broker.resources.requests.cpu" -}}
 {{- end -}}
 {{- end -}}
 
@@ -221,12 +233,15 @@
 {{- $security := include "thalweg.security" . | fromJson -}}
 {{- $tls := $security.tls -}}
 {{- $access := $security.access -}}
-{{- $tlsValues := $v.tls | default dict -}}
+{{- $tlsValues := $v.tls -}}
 {{- $tlsOn := ne $tls.mode "off" -}}
 {{- $accessOn := ne $access.mode "off" -}}
-{{- $issuer := dig "certManager" "issuerRef" (dict) $tlsValues | default dict -}}
+{{- $issuer := $tlsValues.certManager.issuerRef -}}
 {{- $hasPrepare := include "thalweg.hasPrepare" . -}}
 {{- range $value, $part := dict "tls.mode" $tls "accessControl.mode" $access -}}
+{{- if and $part.auto (eq $part.mode "off") (not $part.extraEnv) -}}
+{{- $wrong = append $wrong (printf "the servers run with %[1]s off, and auto does not leave a release open: set %[1]s to permissive to begin turning it on (see the chart's README), or to off to keep it open" $value) -}}
+{{- end -}}
 {{- /* The Job refuses a wrong guess. Where nothing waits for the Job, the first new pods then lack its Secrets, and the update stops. */ -}}
 {{- if and $part.guessed (or (ne $part.source "chart") (not $hasPrepare)) -}}
 {{- $wrong = append $wrong (printf "this command does not read from the Kubernetes cluster, so the chart cannot know whether the release exists already: set %s to required for a new release, or to off to leave an existing one as it is. For a dry run, use --dry-run=server" $value) -}}
@@ -254,10 +269,10 @@
 {{- $wrong = append $wrong (printf "accessControl.mode is %s, but %s sets THALWEG_ACCESS_CONTROL too: remove it there" $access.mode $access.extraEnv) -}}
 {{- end -}}
 {{- if and (not $tlsOn) (or $tlsValues.existingSecret $issuer $tlsValues.extraNames) -}}
-{{- $wrong = append $wrong (printf "tls names certificates, but TLS is off%s: set tls.mode to permissive, or remove the other values of tls" (ternary " in this release, and tls.mode auto leaves it off" "" $tls.auto)) -}}
+{{- $wrong = append $wrong "tls names certificates, but TLS is off: set tls.mode to permissive, or remove the other values of tls" -}}
 {{- end -}}
-{{- if and (not $accessOn) (or (eq $access.source "existing") ($v.accessControl | default dict).superUsers) -}}
-{{- $wrong = append $wrong (printf "accessControl names administrators, but access control is off%s: set accessControl.mode to permissive, or remove the other values of accessControl" (ternary " in this release, and accessControl.mode auto leaves it off" "" $access.auto)) -}}
+{{- if and (not $accessOn) (or (eq $access.source "existing") $v.accessControl.superUsers) -}}
+{{- $wrong = append $wrong "accessControl names administrators, but access control is off: set accessControl.mode to permissive, or remove the other values of accessControl" -}}
 {{- end -}}
 {{- if and $security.oidc.issuer (not $accessOn) -}}
 {{- $wrong = append $wrong "accessControl.oidc names an issuer, but access control is off: set accessControl.mode to permissive, or remove the issuer" -}}

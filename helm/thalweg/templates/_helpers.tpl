@@ -47,7 +47,7 @@ annotations:
 {{- end -}}
 
 {{- define "thalweg.brokerServiceAccountName" -}}
-{{- $own := .Values.broker.serviceAccount | default dict -}}
+{{- $own := .Values.broker.serviceAccount -}}
 {{- if $own.create -}}
 {{- default (printf "%s-broker" (include "thalweg.fullname" .)) $own.name -}}
 {{- else -}}
@@ -149,10 +149,10 @@ true
 {{- printf "%s-operator" (include "thalweg.fullname" .) -}}
 {{- end -}}
 
-{{/* Whether the Job of prepare.yaml runs. After `helm upgrade --reuse-values` from an older chart, its values are missing. */}}
+{{/* Whether the Job of prepare.yaml runs. */}}
 {{- define "thalweg.hasPrepare" -}}
-{{- $prepare := .Values.prepare | default dict -}}
-{{- if and (dig "enabled" true $prepare) (or .Values.rbac.create $prepare.serviceAccountName) -}}
+{{- $prepare := .Values.prepare -}}
+{{- if and $prepare.enabled (or .Values.rbac.create $prepare.serviceAccountName) -}}
 true
 {{- end -}}
 {{- end -}}
@@ -190,20 +190,16 @@ true
 {{- $replicas -}}
 {{- end -}}
 
-{{/* The highest number of current and wanted brokers. Brokers need their settings and addresses until they are drained. */}}
+{{/* The highest number of current, wanted and autoscaled brokers. Brokers need their settings and addresses until they are drained. */}}
 {{- define "thalweg.brokersEver" -}}
-{{- max (int .Values.broker.replicas) (include "thalweg.brokerReplicas" . | int) (int .Values.broker.external.count) -}}
+{{- $auto := .Values.broker.autoscaling -}}
+{{- max (int .Values.broker.replicas) (ternary (int $auto.maxReplicas) 0 $auto.enabled) (include "thalweg.brokerReplicas" . | int) (int .Values.broker.external.count) -}}
 {{- end -}}
 
-{{/* broker.kafka as JSON, with `external`: whether there is a port for clients outside. --reuse-values leaves out the defaults. */}}
+{{/* broker.kafka as JSON, with `external`: whether there is a port for clients outside. */}}
 {{- define "thalweg.kafka" -}}
-{{- $kafka := mergeOverwrite (dict "enabled" false "port" 9092 "externalPort" 9094 "firstNodePort" 31092) (.Values.broker.kafka | default dict) -}}
+{{- $kafka := deepCopy .Values.broker.kafka -}}
 {{- set $kafka "external" (and $kafka.enabled .Values.broker.external.enabled) | toJson -}}
-{{- end -}}
-
-{{/* broker.http as JSON. --reuse-values leaves out the defaults. */}}
-{{- define "thalweg.http" -}}
-{{- mergeOverwrite (dict "enabled" false "port" 9790 "hosts" list) (.Values.broker.http | default dict) | toJson -}}
 {{- end -}}
 
 {{/* The host:port at which Kafka's clients reach broker `pod` from outside. */}}

@@ -26,26 +26,25 @@ tls.was, tls.secretWas and access.was tell how the existing servers run.
 {{- end -}}
 {{- $annotations := dig "metadata" "annotations" (dict) $servers | default dict -}}
 
-{{- /* After `helm upgrade --reuse-values` from an older chart, the defaults of values.yaml are missing. */ -}}
-{{- $values := .Values.tls | default dict -}}
+{{- $values := .Values.tls -}}
 {{- $tls := dict "was" (index $annotations "thalweg.dev/tls" | default "off") "secretWas" (index $annotations "thalweg.dev/tls-secret" | default "") -}}
 {{- $_ := set $tls "extraEnv" (include "thalweg.extraEnvSets" (dict "root" . "kinds" (list "controller" "broker" "coordinator") "prefix" "THALWEG_TLS")) -}}
 {{- $_ := include "thalweg.setMode" (dict "into" $tls "values" $values "running" $servers) -}}
 {{- if $values.existingSecret -}}
 {{- $_ := merge $tls (dict "source" "existing" "secret" $values.existingSecret) -}}
-{{- else if dig "certManager" "issuerRef" "name" "" $values -}}
+{{- else if $values.certManager.issuerRef.name -}}
 {{- $_ := merge $tls (dict "source" "certManager" "secret" (printf "%s-tls-issued" $name)) -}}
 {{- else -}}
 {{- $_ := merge $tls (dict "source" "chart" "secret" (printf "%s-tls" $name)) -}}
 {{- end -}}
 
-{{- $values = .Values.accessControl | default dict -}}
+{{- $values = .Values.accessControl -}}
 {{- $access := dict "was" (index $annotations "thalweg.dev/access-control" | default "off") -}}
 {{- $_ := set $access "extraEnv" (include "thalweg.extraEnvSets" (dict "root" . "kinds" (list "broker") "prefix" "THALWEG_ACCESS_CONTROL")) -}}
 {{- $_ := include "thalweg.setMode" (dict "into" $access "values" $values "running" $servers) -}}
-{{- $secret := dig "adminToken" "existingSecret" "" $values -}}
+{{- $secret := $values.adminToken.existingSecret -}}
 {{- if $secret -}}
-{{- $_ := merge $access (dict "source" "existing" "secret" $secret "key" (dig "adminToken" "key" "token" $values)) -}}
+{{- $_ := merge $access (dict "source" "existing" "secret" $secret "key" $values.adminToken.key) -}}
 {{- else -}}
 {{- $_ := merge $access (dict "source" "chart" "secret" (printf "%s-admin-token" $name) "key" "token") -}}
 {{- end -}}
@@ -54,7 +53,7 @@ tls.was, tls.secretWas and access.was tell how the existing servers run.
 {{- $_ := set . "guessed" (and .auto (not .extraEnv) (not $lookups)) -}}
 {{- end -}}
 
-{{- $oidc := dict "issuer" (dig "oidc" "issuer" "" $values) "audience" (dig "oidc" "audience" "thalweg" $values) "useServiceAccount" (dig "oidc" "useServiceAccount" false $values) -}}
+{{- $oidc := pick $values.oidc "issuer" "audience" "useServiceAccount" -}}
 
 {{- $ready := gt (int (dig "status" "readyReplicas" 0 $servers)) 0 -}}
 {{- $_ := set . "thalwegSecurity" (dict "lookups" $lookups "running" (not (empty $servers)) "ready" $ready "tls" $tls "access" $access "oidc" $oidc | toJson) -}}
@@ -63,14 +62,11 @@ tls.was, tls.secretWas and access.was tell how the existing servers run.
 {{- end -}}
 
 {{/*
-Sets "mode" and "auto". With auto, existing servers keep their mode, and new ones use "required". YAML reads off without
-quotes as false.
+Sets "mode" and "auto". With auto, existing servers keep their mode, and new ones use "required". _check.tpl refuses to
+keep off in this way. YAML reads off without quotes as false.
 */}}
 {{- define "thalweg.setMode" -}}
-{{- $mode := "auto" -}}
-{{- if hasKey .values "mode" -}}
-{{- $mode = ternary "off" (toString .values.mode) (eq (toString .values.mode) "false") -}}
-{{- end -}}
+{{- $mode := ternary "off" (toString .values.mode) (eq (toString .values.mode) "false") -}}
 {{- $_ := set .into "auto" (eq $mode "auto") -}}
 {{- if eq $mode "auto" -}}
 {{- $mode = ternary .into.was "required" (not (empty .running)) -}}
@@ -141,7 +137,7 @@ Environment variables for TLS and the administrator's token. Commands in the pod
 {{- range $kind := list "controller" "broker" "coordinator" -}}
 {{- $names = append $names (printf "*.%s-%s.%s.svc.%s" (include "thalweg.fullname" $.root) $kind $.root.Release.Namespace $.root.Values.clusterDomain) -}}
 {{- end -}}
-{{- $env = append $env (dict "name" "THALWEG_TLS_SERVER_NAMES" "value" (join "," ((.root.Values.tls | default dict).serverNames | default $names))) -}}
+{{- $env = append $env (dict "name" "THALWEG_TLS_SERVER_NAMES" "value" (join "," (.root.Values.tls.serverNames | default $names))) -}}
 {{- $secrets := include "thalweg.optionalSecrets" . | fromJson -}}
 {{- if index $secrets "client-ca" -}}
 {{- $env = append $env (dict "name" "THALWEG_TLS_CLIENT_CA_FILE" "value" "/etc/thalweg-client-ca/ca.crt") -}}
@@ -160,10 +156,10 @@ Environment variables for TLS and the administrator's token. Commands in the pod
 {{- if eq .kind "broker" -}}
 {{- $env = append $env (dict "name" "THALWEG_ACCESS_CONTROL" "value" $security.access.mode) -}}
 {{- $env = append $env (dict "name" "THALWEG_ADMIN_TOKEN_FILE" "value" "/etc/thalweg-admin/token") -}}
-{{- with (.root.Values.accessControl | default dict).superUsers -}}
+{{- with .root.Values.accessControl.superUsers -}}
 {{- $env = append $env (dict "name" "THALWEG_SUPER_USERS" "value" (join "," .)) -}}
 {{- end -}}
-{{- $oidc := (.root.Values.accessControl | default dict).oidc | default dict -}}
+{{- $oidc := .root.Values.accessControl.oidc -}}
 {{- with $security.oidc.issuer -}}
 {{- $env = append $env (dict "name" "THALWEG_OIDC_ISSUER" "value" .) -}}
 {{- $env = append $env (dict "name" "THALWEG_OIDC_AUDIENCE" "value" $security.oidc.audience) -}}
@@ -205,19 +201,19 @@ Environment variables for TLS and the administrator's token. Commands in the pod
 {{- $security := include "thalweg.security" .root | fromJson -}}
 {{- $secrets := dict -}}
 {{- if and (has .kind (list "controller" "broker" "coordinator")) (ne $security.tls.mode "off") -}}
-{{- with (.root.Values.tls | default dict).clientCaSecret -}}{{- $_ := set $secrets "client-ca" . -}}{{- end -}}
+{{- with .root.Values.tls.clientCaSecret -}}{{- $_ := set $secrets "client-ca" . -}}{{- end -}}
 {{- end -}}
 {{- if and (eq .kind "broker") (ne $security.tls.mode "off") -}}
-{{- with (.root.Values.tls | default dict).publicSecret -}}{{- $_ := set $secrets "public" . -}}{{- end -}}
+{{- with .root.Values.tls.publicSecret -}}{{- $_ := set $secrets "public" . -}}{{- end -}}
 {{- end -}}
 {{- if and (eq .kind "broker") (ne $security.access.mode "off") -}}
-{{- with dig "oidc" "caSecret" "" (.root.Values.accessControl | default dict) -}}{{- $_ := set $secrets "oidc-ca" . -}}{{- end -}}
+{{- with .root.Values.accessControl.oidc.caSecret -}}{{- $_ := set $secrets "oidc-ca" . -}}{{- end -}}
 {{- end -}}
 {{- if ne .kind "test" -}}
 {{- with .root.Values.telemetry.otlp.caSecret -}}{{- $_ := set $secrets "otlp-ca" . -}}{{- end -}}
 {{- end -}}
 {{- if eq .kind "broker" -}}
-{{- with (.root.Values.broker.objectStore | default dict).caSecret -}}{{- $_ := set $secrets "store-ca" . -}}{{- end -}}
+{{- with .root.Values.broker.objectStore.caSecret -}}{{- $_ := set $secrets "store-ca" . -}}{{- end -}}
 {{- end -}}
 {{- $secrets | toJson -}}
 {{- end -}}
@@ -324,7 +320,7 @@ Environment variables for TLS and the administrator's token. Commands in the pod
 {{- $names = append $names ($.Values.broker.external.host | replace "{id}" (toString $pod)) -}}
 {{- end -}}
 {{- end -}}
-{{- $names = concat $names ((.Values.tls | default dict).extraNames | default list) | uniq -}}
+{{- $names = concat $names (.Values.tls.extraNames | default list) | uniq -}}
 {{- $dns := list -}}
 {{- $ips := list "127.0.0.1" "::1" -}}
 {{- range $names -}}

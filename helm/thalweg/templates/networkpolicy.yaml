@@ -30,7 +30,7 @@ egress:
 {{- $inside := dict "controller" (list "controller" "broker" "coordinator") "broker" (list "broker" "coordinator") "coordinator" (list "broker") }}
 {{- $egress := $policy.egress }}
 {{- $kafka := include "thalweg.kafka" . | fromJson }}
-{{- $http := include "thalweg.http" . | fromJson }}
+{{- $http := .Values.broker.http }}
 {{- $port := dict "controller" .Values.controller.port "broker" .Values.broker.ports.internal "coordinator" .Values.coordinator.port }}
 {{- range $kind := list "controller" "broker" "coordinator" }}
 ---
@@ -96,7 +96,7 @@ spec:
     {{- end }}
   {{- include "thalweg.egress" $ | nindent 2 }}
     {{- if and $egress.restricted (eq $kind "broker") }}
-    {{- with ($.Values.broker.objectStore | default dict).egress }}
+    {{- with $.Values.broker.objectStore.egress }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
     {{- range $mirror := $.Values.mirrors }}

@@ -1,5 +1,5 @@
 {{- if include "thalweg.hasPrepare" . }}
-{{- $values := .Values.prepare | default dict }}
+{{- $values := .Values.prepare }}
 {{- $fullname := include "thalweg.fullname" . }}
 {{- $name := printf "%s-prepare" $fullname }}
 {{- $security := include "thalweg.security" . | fromJson }}
@@ -79,7 +79,7 @@ kind: Job
 {{ include "thalweg.prepareMetadata" (dict "root" . "name" (printf "%s-%s" $name (sha256sum $pod | trunc 8)) "own" (merge (dict "helm.sh/hook-output-log-policy" "hook-failed") $hook)) }}
 spec:
   backoffLimit: 0
-  activeDeadlineSeconds: {{ $values.timeoutSeconds | default 240 }}
+  activeDeadlineSeconds: {{ $values.timeoutSeconds }}
   ttlSecondsAfterFinished: 3600
   template:
     {{- $pod | nindent 4 }}

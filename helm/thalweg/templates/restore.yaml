@@ -1,4 +1,4 @@
-{{- if (.Values.restore | default dict).enabled }}
+{{- if .Values.restore.enabled }}
 # Starts the restore, and waits until the brokers have finished it. This is not a hook: `helm --wait` runs hooks only
 # when the Cluster resource is ready, and that resource waits for the restore.
 apiVersion: batch/v1

@@ -69,11 +69,15 @@ spec:
                   minimum: -1000000
                   type: integer
                 brokers:
-                  description: "How many brokers. Lowered, those with the highest numbers are drained and removed, one after the other."
+                  description: "How many brokers. Lowered, those with the highest numbers are drained and removed, one after the other. If it is missing, the operator sets it to the present number, so that an autoscaler can own it."
                   format: int32
                   maximum: 1000
                   minimum: 1
                   type: integer
+                oneAtATime:
+                  default: false
+                  description: "Whether to add or remove only one broker at a time, and to wait for its moves before the next one. Set it for an autoscaler."
+                  type: boolean
                 statefulSet:
                   description: "The StatefulSet, in this namespace, that runs the brokers. Does not change."
                   properties:
@@ -94,7 +98,6 @@ spec:
                   type: string
               required:
                 - bootstrap
-                - brokers
                 - statefulSet
               type: object
               x-kubernetes-validations:

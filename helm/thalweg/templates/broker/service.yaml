@@ -1,5 +1,5 @@
 {{- $kafka := include "thalweg.kafka" . | fromJson -}}
-{{- $http := include "thalweg.http" . | fromJson -}}
+{{- $http := .Values.broker.http -}}
 # The Service for bootstrap: it selects any broker that is ready.
 apiVersion: v1
 kind: Service

@@ -1,4 +1,4 @@
-{{- $account := .Values.broker.serviceAccount | default dict }}
+{{- $account := .Values.broker.serviceAccount }}
 {{- if $account.create }}
 apiVersion: v1
 kind: ServiceAccount

@@ -1,9 +1,9 @@
 {{- $spec := .Values.broker }}
 {{- $kind := dict "root" . "kind" "broker" "spec" $spec "port" $spec.ports.client "settings" (list $spec.settings $spec.external.enabled $spec.external.type $spec.external.host $spec.external.firstNodePort) }}
 {{- $kafka := include "thalweg.kafka" . | fromJson }}
-{{- $http := include "thalweg.http" . | fromJson }}
-{{- $store := $spec.objectStore | default dict }}
-{{- $backup := $spec.backup | default dict }}
+{{- $http := .Values.broker.http }}
+{{- $store := $spec.objectStore }}
+{{- $backup := $spec.backup }}
 {{- if $kafka.external }}{{ $_ := set $kind "settings" (append $kind.settings $kafka) }}{{ end }}
 {{- $domain := include "thalweg.podDomain" (dict "root" . "kind" "broker") }}
 {{- $file := ternary "$(POD_NAME).toml" "broker.toml" $spec.external.enabled }}

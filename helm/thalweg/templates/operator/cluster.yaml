@@ -8,7 +8,12 @@ metadata:
     app.kubernetes.io/component: operator
   {{- include "thalweg.annotations" (dict "root" .) | nindent 2 }}
 spec:
+  {{- if .Values.broker.autoscaling.enabled }}
+  # The autoscaler owns `brokers`. The operator sets its first value.
+  oneAtATime: true
+  {{- else }}
   brokers: {{ .Values.broker.replicas }}
+  {{- end }}
   statefulSet:
     name: {{ include "thalweg.fullname" . }}-broker
   bootstrap:

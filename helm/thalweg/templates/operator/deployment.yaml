@@ -40,7 +40,7 @@ spec:
               value: $(POD_NAME)
             - name: THALWEG_OPERATOR_LEASE
               value: {{ include "thalweg.operatorLease" . }}
-            {{- if (.Values.restore | default dict).enabled }}
+            {{- if .Values.restore.enabled }}
             - name: THALWEG_OPERATOR_AWAIT_RESTORE
               value: "true"
             {{- end }}

@@ -25,9 +25,9 @@ rules:
   - apiGroups: [thalweg.io]
     resources: [topics, users, clusters]
     verbs: [get, list, watch]
-  # To set finalizers.
+  # To set finalizers, and the first number of brokers for an autoscaler.
   - apiGroups: [thalweg.io]
-    resources: [topics, users]
+    resources: [topics, users, clusters]
     verbs: [patch]
   - apiGroups: [thalweg.io]
     resources: [topics/status, users/status, clusters/status]

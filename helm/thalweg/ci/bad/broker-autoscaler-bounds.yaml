@@ -1,0 +1,3 @@
+# says: broker.replicas is 3 and broker.autoscaling.maxReplicas 2
+operator: {enabled: true}
+broker: {autoscaling: {enabled: true, maxReplicas: 2}}

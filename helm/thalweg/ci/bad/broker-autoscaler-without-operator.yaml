@@ -1,0 +1,2 @@
+# says: broker.autoscaling needs the operator
+broker: {autoscaling: {enabled: true}}

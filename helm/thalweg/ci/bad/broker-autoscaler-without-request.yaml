@@ -1,0 +1,3 @@
+# says: set broker.resources.requests.cpu
+operator: {enabled: true}
+broker: {autoscaling: {enabled: true}, resources: {requests: {cpu: null}}}
