@@ -22,7 +22,7 @@ var jsonEscape = regexp.MustCompile(`\\(?i:ud[89ab]..\\ud[c-f]..|(ud[89a-f]..)|.
 func refusingInvalidText(encode func(any) ([]byte, error)) func(any) ([]byte, error) {
 	return func(value any) ([]byte, error) {
 		payload, err := encode(value)
-		if err != nil || !bytes.Contains(payload, []byte(`\ufffd`)) {
+		if err != nil || !hasReplacementCharacter(payload) {
 			return payload, err
 		}
 		walkJSON(value, false, func(part reflect.Value, path string) {
@@ -32,6 +32,11 @@ func refusingInvalidText(encode func(any) ([]byte, error)) func(any) ([]byte, er
 		})
 		return payload, err
 	}
+}
+
+// hasReplacementCharacter finds U+FFFD in both forms that JSON allows. Encoders differ in which one they write.
+func hasReplacementCharacter(payload []byte) bool {
+	return bytes.Contains(payload, []byte("\ufffd")) || bytes.Contains(payload, []byte(`\ufffd`))
 }
 
 // unmarshalJSON is like json.Unmarshal. In an `any`, a whole number that a float64 would change is a json.Number.
