@@ -24,9 +24,14 @@ use thalweg_cli_records as records;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// The allocator returns freed blocks of this size to the system at once. It keeps smaller ones for seconds. A
+/// request's buffer is touched only as its data arrives, so a series of large ones would not reuse the kept memory.
+const RETURNED_BLOCK_KIB: std::ffi::c_long = 8 << 10;
+
 /// Runs the program with the arguments of the process. Exit codes: 0 success, 1 failed or refused, 2 wrong
 /// usage.
 pub fn main() -> ExitCode {
+    mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_immediate_size, RETURNED_BLOCK_KIB);
     if let Some(code) = records::supervise_if_asked() {
         return code;
     }
