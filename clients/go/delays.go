@@ -42,12 +42,13 @@ func (m *Message) delayHeaders() ([]*pb.Header, *Error) {
 	if hasTime {
 		key = "thalweg-deliver-at"
 	}
-	headers := []*pb.Header{{Key: key, Value: fmt.Append(nil, ms)}}
+	due := fmt.Append(nil, ms)
+	if m.Replace {
+		due = append(due, ";replace"...)
+	}
+	headers := []*pb.Header{{Key: key, Value: due}}
 	if m.DelayID != "" {
 		headers = append(headers, &pb.Header{Key: "thalweg-delay-id", Value: []byte(m.DelayID)})
-	}
-	if m.Replace {
-		headers = append(headers, &pb.Header{Key: "thalweg-delay-replace", Value: []byte("true")})
 	}
 	return headers, nil
 }
@@ -69,7 +70,7 @@ func dueMs(delay time.Duration, at time.Time) (int64, *Error) {
 
 // isDelayHeader tells whether the header names a delay. A record that is delayed again may still have one.
 func isDelayHeader(header *pb.Header) bool {
-	return slices.Contains([]string{"thalweg-delay", "thalweg-deliver-at", "thalweg-delay-id", "thalweg-delay-replace"}, header.Key)
+	return slices.Contains([]string{"thalweg-delay", "thalweg-deliver-at", "thalweg-delay-id"}, header.Key)
 }
 
 // Cancellation is the result of [Client.CancelDelayed]. The numbers can be too low if the client had to repeat the call.

@@ -305,8 +305,8 @@ func (*ProduceRequest_RecordBatch) isProduceRequest_Payload() {}
 
 // When records are due. Without `due`, each record has its own values in the headers `thalweg-delay` (milliseconds, or
 // a number with a unit such as `10m`) or `thalweg-deliver-at` (milliseconds since the Unix epoch), and perhaps
-// `thalweg-delay-id` and `thalweg-delay-replace`. Their values are text. With `due`, these headers are dropped: they may
-// be left from an earlier delay.
+// `thalweg-delay-id`. Their values are text. A delay or time that ends with `;replace` has the effect of `replace`. With
+// `due`, these headers are dropped: they may be left from an earlier delay.
 type Delay struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At most 366 days from now. Absent: each record has a header with its time.

@@ -77,14 +77,12 @@ export function delayHeaders(message: Message): Header<string>[] | undefined {
     throw invalid("give only one of delayMs, deliverAt and expectedOffset");
   }
   const name = deliverAt == null ? "thalweg-delay" : "thalweg-deliver-at";
-  const headers: Header<string>[] = [[name, String(dueMs({ delayMs, deliverAt }))]];
-  if (delayId) headers.push(["thalweg-delay-id", checkId("delayId", delayId)]);
-  if (replace) {
-    if (message.key == null || !(delayId || message.messageId)) {
-      throw invalid("replace needs a key, and delayId or messageId");
-    }
-    headers.push(["thalweg-delay-replace", "true"]);
+  if (replace && (message.key == null || !(delayId || message.messageId))) {
+    throw invalid("replace needs a key, and delayId or messageId");
   }
+  const suffix = replace ? ";replace" : "";
+  const headers: Header<string>[] = [[name, `${dueMs({ delayMs, deliverAt })}${suffix}`]];
+  if (delayId) headers.push(["thalweg-delay-id", checkId("delayId", delayId)]);
   return headers;
 }
 

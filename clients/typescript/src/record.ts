@@ -158,7 +158,7 @@ export function decode({ topic, partition, data }: PartitionData): ConsumerRecor
 const OPTIONS = ["delayMs", "deliverAt", "delayId", "replace", "expectedOffset", "messageId"] as const;
 const FIELDS = ["value", "key", "headers", "partition", "timestampMs", ...OPTIONS] as const;
 const MESSAGE_ID = "thalweg-message-id";
-const DELAY_HEADER = /^thalweg-(delay|delay-id|delay-replace|deliver-at)$/;
+const DELAY_HEADER = /^thalweg-(delay|delay-id|deliver-at)$/;
 const MAX_ID_BYTES = 249;
 /** Milliseconds before March 1973 can only be meant as seconds, and those after the year 9999 as a smaller unit. */
 const [FIRST_TIME_MS, LAST_TIME_MS] = [100_000_000_000, 253_402_300_799_999];

@@ -68,6 +68,8 @@ fn a_change_has_the_right_result_while_brokers_of_the_last_release_serve_the_sha
     for id in ["waiting", "late"] {
         cluster.write(&format!("t --delay 1h --delay-id {id}"), "later\n");
     }
+    let replacing = ["produce", "t", "--key", "k", "--delay", "1h", "--delay-id", "waiting", "--replace"];
+    cluster.cli(&replacing).input("never stored\n").run().refused(&["thalweg-delay"]);
     let old = owner % 3 + 1;
     let new = 4;
     cluster.new_broker(new, &[]);

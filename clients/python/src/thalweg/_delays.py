@@ -15,7 +15,7 @@ from ._records import DelayedRecord, decode_delayed, encode_id
 from .v1 import common_pb2, delay_pb2
 
 # A record that is delayed again may still have these.
-HEADERS = ("thalweg-delay", "thalweg-deliver-at", "thalweg-delay-id", "thalweg-delay-replace")
+HEADERS = ("thalweg-delay", "thalweg-deliver-at", "thalweg-delay-id")
 _MAX_DELAY_MS = 366 * 86_400_000
 _YEAR_2001_MS = 978_307_200_000
 # The most ids of a request, and the most records of a page.
@@ -66,17 +66,18 @@ def headers(options: SendOptions, has_key: bool) -> list[common_pb2.Header]:
         return []
     if sum(one is not None for one in (delay, at, options.get("expected_offset"))) > 1:
         raise Error("INVALID_REQUEST", "give only one of delay, deliver_at and expected_offset")
-    found = []
-    if at is not None:
-        found.append(common_pb2.Header(key="thalweg-deliver-at", value=b"%d" % _time_ms(at)))
-    if delay is not None:
-        found.append(common_pb2.Header(key="thalweg-delay", value=b"%d" % _delay_ms(delay)))
-    if delay_id:
-        found.append(common_pb2.Header(key="thalweg-delay-id", value=encode_id("delay_id", delay_id)))
+    suffix = b""
     if options.get("replace"):
         if not has_key or not (delay_id or options.get("message_id")):
             raise Error("INVALID_REQUEST", "replace needs a key, and delay_id or message_id")
-        found.append(common_pb2.Header(key="thalweg-delay-replace", value=b"true"))
+        suffix = b";replace"
+    found = []
+    if at is not None:
+        found.append(common_pb2.Header(key="thalweg-deliver-at", value=b"%d%b" % (_time_ms(at), suffix)))
+    if delay is not None:
+        found.append(common_pb2.Header(key="thalweg-delay", value=b"%d%b" % (_delay_ms(delay), suffix)))
+    if delay_id:
+        found.append(common_pb2.Header(key="thalweg-delay-id", value=encode_id("delay_id", delay_id)))
     return found
 
 

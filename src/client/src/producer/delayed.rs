@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use thalweg_types::batch::Header;
 use thalweg_types::delay;
-use thalweg_types::delay::{AFTER_HEADER, AT_HEADER, DelayError, Due, ID_HEADER, REPLACE_HEADER, TimeRange};
+use thalweg_types::delay::{AFTER_HEADER, AT_HEADER, DelayError, Due, ID_HEADER, REPLACE_SUFFIX, TimeRange};
 use thalweg_types::message_id::unnumbered;
 use thalweg_types::{PartitionId, Timestamp, TopicName};
 
@@ -156,15 +156,12 @@ impl Producer {
         if self.shared().config.acks == Acks::None {
             return Err(SendError::Invalid("a delayed record needs acks".to_owned()));
         }
+        let suffix = if delay.replaces { REPLACE_SUFFIX } else { "" };
         let (name, time) = match delay.due {
-            Due::After(millis) => (AFTER_HEADER, millis.to_string()),
-            Due::At(time) => (AT_HEADER, time.to_string()),
+            Due::After(millis) => (AFTER_HEADER, format!("{millis}{suffix}")),
+            Due::At(time) => (AT_HEADER, format!("{time}{suffix}")),
         };
-        let own = [
-            (name, Some(time.as_str())),
-            (ID_HEADER, delay.id),
-            (REPLACE_HEADER, delay.replaces.then_some("true")),
-        ];
+        let own = [(name, Some(time.as_str())), (ID_HEADER, delay.id)];
         let own = own
             .into_iter()
             .filter_map(|(key, value)| Some(Header { key: key.as_bytes(), value: Some(value?.as_bytes()) }));

@@ -11,17 +11,13 @@ use thalweg_proto::v1;
 use thalweg_proto::v1::delay::Due;
 use thalweg_proto::v1::delay_service_client::DelayServiceClient;
 use thalweg_proto::v1::reschedule_delayed_records_request::Due as NewDue;
-use thalweg_types::delay::{AFTER_HEADER, AT_HEADER, ID_HEADER, REPLACE_HEADER};
+use thalweg_types::delay::{AFTER_HEADER, AT_HEADER, ID_HEADER};
 use thalweg_types::units::{parse_duration, whole_millis};
 use tonic::body::Body;
 
 /// The record headers of a delay, each with the parameter that does the same.
-const HEADERS: [(&str, &str); 4] = [
-    (AFTER_HEADER, "delay"),
-    (AT_HEADER, "deliver_at"),
-    (ID_HEADER, "delay_id"),
-    (REPLACE_HEADER, "replace"),
-];
+const HEADERS: [(&str, &str); 3] =
+    [(AFTER_HEADER, "delay"), (AT_HEADER, "deliver_at"), (ID_HEADER, "delay_id")];
 /// The topic setting with which these headers delay a record.
 const HEADERS_SETTING: &str = "delay.header.enable";
 

@@ -7,7 +7,7 @@ mod request;
 pub use clock::{JumpGuard, TimeRange, WRONG_CLOCK_MS};
 pub use request::{
     AFTER_HEADER, AT_HEADER, DUE_HEADER, Delay, DelayError, Due, ID_HEADER, MAX_DELAY_MS, MAX_ID_BYTES,
-    REPLACE_HEADER, TIMESTAMP_HEADER, id_hash, id_prefix,
+    REPLACE_SUFFIX, TIMESTAMP_HEADER, id_hash, id_prefix,
 };
 
 use crate::Timestamp;

@@ -11,8 +11,9 @@ pub const AFTER_HEADER: &str = "thalweg-delay";
 pub const AT_HEADER: &str = "thalweg-deliver-at";
 /// The header with the id of a record. Each delivered record has it.
 pub const ID_HEADER: &str = "thalweg-delay-id";
-/// The header with which a record replaces the waiting records that have its key and its id: `true` or `false`.
-pub const REPLACE_HEADER: &str = "thalweg-delay-replace";
+/// Ends the value of [`AFTER_HEADER`] or [`AT_HEADER`] if the record replaces the waiting records that have its key and
+/// its id. It is no header of its own, because a broker that cannot replace would ignore that.
+pub const REPLACE_SUFFIX: &str = ";replace";
 /// The header of a delivered record that tells when it was due, in milliseconds since the Unix epoch.
 pub const DUE_HEADER: &str = "thalweg-due-ms";
 /// The header of a delivered record with the timestamp that its producer gave it.
@@ -66,9 +67,6 @@ pub enum DelayError {
     /// The id is not valid.
     #[error("the id of a delayed record is UTF-8 text of 1 to {MAX_ID_BYTES} bytes")]
     BadId,
-    /// The value of [`REPLACE_HEADER`] is not valid.
-    #[error("the header {REPLACE_HEADER} must be true or false")]
-    BadReplace,
     /// A replacing record lacks its key or its id.
     #[error("a record needs a key and a delay id to replace the waiting record that has them")]
     NoKeyOrId,
@@ -91,18 +89,24 @@ impl<'a> Delay<'a> {
         headers.any(|header| header.key == AFTER_HEADER.as_bytes() || header.key == AT_HEADER.as_bytes())
     }
 
+    /// Whether the header names a delay or a time, and asks to replace records.
+    pub fn asks_to_replace(header: Header<'_>) -> bool {
+        let is_due = header.key == AFTER_HEADER.as_bytes() || header.key == AT_HEADER.as_bytes();
+        is_due && header.value.is_some_and(|value| value.ends_with(REPLACE_SUFFIX.as_bytes()))
+    }
+
     /// Checks that a delay among these headers has a unit. People who write `30` often mean seconds.
     pub fn check_unit(headers: impl Iterator<Item = Header<'a>>) -> Result<(), DelayError> {
         for header in headers.filter(|header| header.key == AFTER_HEADER.as_bytes()) {
             let text = String::from_utf8_lossy(header.value.unwrap_or_default());
-            parse_duration(&text).map_err(|_| DelayError::NoDuration)?;
+            parse_duration(without_suffix(&text)).map_err(|_| DelayError::NoDuration)?;
         }
         Ok(())
     }
 
     /// Whether the header is one of those that delay a record, or that a delivery adds.
     pub fn is_own(header: &Header<'_>) -> bool {
-        let names = [AFTER_HEADER, AT_HEADER, ID_HEADER, REPLACE_HEADER, DUE_HEADER, TIMESTAMP_HEADER];
+        let names = [AFTER_HEADER, AT_HEADER, ID_HEADER, DUE_HEADER, TIMESTAMP_HEADER];
         names.iter().any(|name| header.key == name.as_bytes())
     }
 
@@ -121,14 +125,15 @@ impl<'a> Delay<'a> {
             } else if self.due.is_some() {
                 continue;
             } else if header.key == AFTER_HEADER.as_bytes() {
-                after = Some(Due::After(text().and_then(parse_millis).ok_or(DelayError::NoDuration)?));
+                let millis = text().map(without_suffix).and_then(parse_millis);
+                after = Some(Due::After(millis.ok_or(DelayError::NoDuration)?));
+                replaces = self.replaces || Delay::asks_to_replace(header);
             } else if header.key == AT_HEADER.as_bytes() {
-                let millis = text().and_then(|text| text.trim().parse().ok());
+                let millis = text().and_then(|text| without_suffix(text).trim().parse().ok());
                 at = Some(Due::At(Timestamp(millis.ok_or(DelayError::NoTime)?)));
+                replaces = self.replaces || Delay::asks_to_replace(header);
             } else if header.key == ID_HEADER.as_bytes() {
                 id = Some(text().ok_or(DelayError::BadId)?);
-            } else if header.key == REPLACE_HEADER.as_bytes() {
-                replaces = text().and_then(|text| text.parse().ok()).ok_or(DelayError::BadReplace)?;
             }
         }
         match after.and(at) {
@@ -169,6 +174,11 @@ impl<'a> Delay<'a> {
         let is_near = time.millis_since(now.latest) <= MAX_DELAY_MS.cast_signed() && time <= MAX_DUE;
         is_near.then_some(time).ok_or(DelayError::TooFar)
     }
+}
+
+/// The delay or the time in the value of its header.
+fn without_suffix(value: &str) -> &str {
+    value.strip_suffix(REPLACE_SUFFIX).unwrap_or(value)
 }
 
 /// Parses milliseconds, or a duration with a unit, which is rounded up.

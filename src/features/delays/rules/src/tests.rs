@@ -298,6 +298,10 @@ fn headers_name_the_time_or_the_error_names_the_cause() {
     assert_eq!(time(&[(AFTER_HEADER, b"1"), (ID_HEADER, &[b'a'; 250])]), Err(DelayError::BadId));
     assert_eq!(time(&[(ID_HEADER, b"a")]), Err(DelayError::NoDelayOrTime));
 
+    assert_eq!(time(&[(AFTER_HEADER, b"10m;replace")]), Ok(at(600_000)));
+    assert_eq!(time(&[(AT_HEADER, b"1700000000000;replace")]), Ok(Timestamp(1_700_000_000_000)));
+    assert_eq!(time(&[(AFTER_HEADER, b"10m;replce")]), Err(DelayError::NoDuration));
+
     let old = [AFTER_HEADER, ID_HEADER].map(|key| Header { key: key.as_bytes(), value: Some(b"1") });
     let of_request = Delay { due: Some(Due::After(5)), ..Delay::default() };
     assert_eq!(of_request.of(old.into_iter()), Ok(of_request));

@@ -7,7 +7,7 @@ use thalweg_delay_rules::{Place, Waiting};
 use thalweg_proto::ApiError;
 use thalweg_types::ErrorCode;
 use thalweg_types::batch::{BatchHeader, Records, record_size_bound};
-use thalweg_types::delay::{Delay, DelayError, REPLACE_HEADER};
+use thalweg_types::delay::Delay;
 use thalweg_types::feature_level::REPLACED_DELAYS_LEVEL;
 
 /// The most waiting records that are read for one batch. The shard is locked meanwhile.
@@ -43,13 +43,12 @@ pub struct Replaced {
     pub in_batch: BTreeSet<i32>,
 }
 
-/// Whether a delayed record asks to replace others, even if it does so wrongly. `default` is the delay of the
-/// request.
+/// Whether a delayed record asks to replace others. `default` is the delay of the request.
 pub fn is_requested(records: Records<'_>, default: Option<Delay<'_>>) -> bool {
     records.map_while(Result::ok).any(|record| {
         let is_delayed = default.is_some() || Delay::is_named(record.headers.iter());
         let delay = default.unwrap_or_default().of(record.headers.iter());
-        is_delayed && matches!(delay, Ok(Delay { replaces: true, .. }) | Err(DelayError::BadReplace))
+        is_delayed && delay.is_ok_and(|delay| delay.replaces)
     })
 }
 
@@ -71,7 +70,7 @@ impl NamedRecords {
         let default = default.unwrap_or_default();
         let records = records.map_while(Result::ok);
         let mut headers = records.clone().flat_map(|record| record.headers.iter());
-        if !default.replaces && !headers.any(|header| header.key == REPLACE_HEADER.as_bytes()) {
+        if !default.replaces && !headers.any(Delay::asks_to_replace) {
             return NamedRecords::default();
         }
         let mut named = Vec::new();

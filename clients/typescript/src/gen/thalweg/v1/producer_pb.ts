@@ -166,8 +166,8 @@ export const ProduceRequestSchema: GenMessage<ProduceRequest> = /*@__PURE__*/
 /**
  * When records are due. Without `due`, each record has its own values in the headers `thalweg-delay` (milliseconds, or
  * a number with a unit such as `10m`) or `thalweg-deliver-at` (milliseconds since the Unix epoch), and perhaps
- * `thalweg-delay-id` and `thalweg-delay-replace`. Their values are text. With `due`, these headers are dropped: they may
- * be left from an earlier delay.
+ * `thalweg-delay-id`. Their values are text. A delay or time that ends with `;replace` has the effect of `replace`. With
+ * `due`, these headers are dropped: they may be left from an earlier delay.
  *
  * @generated from message thalweg.v1.Delay
  */

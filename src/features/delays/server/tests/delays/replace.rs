@@ -5,7 +5,7 @@ use thalweg_memory_logs::MemoryBroker;
 use thalweg_proto::v1;
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_types::ErrorCode;
-use thalweg_types::delay::{AFTER_HEADER, REPLACE_HEADER};
+use thalweg_types::delay::AFTER_HEADER;
 use thalweg_types::feature_level::REPLACED_DELAYS_LEVEL;
 use thalweg_types::internal_topics::DELAYED_TOPIC;
 use thalweg_types::message_id::ID_HEADER;
@@ -149,9 +149,8 @@ async fn below_its_feature_level_a_replacement_reaches_no_shard() {
     let fixture = Fixture::on(broker, &[("delay.header.enable", "true")]);
     let by_field = replacing(reminder("a", 60, &["field"]));
     let mut by_header = v1::ProduceRequest { delay: None, ..reminder("a", 60, &["header"]) };
-    for (name, value) in [(AFTER_HEADER, "1h"), (REPLACE_HEADER, "true")] {
-        records_of(&mut by_header)[0].headers.push(v1::Header::new(name.as_bytes(), Some(value.into())));
-    }
+    let header = v1::Header::new(AFTER_HEADER.as_bytes(), Some("1h;replace".into()));
+    records_of(&mut by_header)[0].headers.push(header);
     for request in [by_field, with_message_id(by_header)] {
         assert_eq!(fixture.write(request).await.unwrap_err().code, ErrorCode::IncompatibleFeatureLevel);
     }
