@@ -1,6 +1,6 @@
 //! Filters of groups, and of reads without a group.
 
-use crate::harness::{Api, Dev, refused, repeated, within};
+use crate::harness::{Api, Dev, eventually, fetch_request, refused, repeated, within};
 use crate::kafka::connect;
 use kafka_wire::OffsetFetchRequest;
 use kafka_wire::offset_fetch_request::OffsetFetchRequestTopic;
@@ -27,6 +27,7 @@ async fn members_and_readers_get_only_the_records_that_match() {
     a_stream_commits_the_records_that_it_skips(&api).await;
     clients_that_get_whole_batches_are_refused(&dev, &api).await;
     a_record_that_cannot_be_decided_is_delivered(&dev, &api).await;
+    a_field_that_no_schema_has_stops_readers_and_queues(&dev, &api).await;
     readers_of_single_keys_get_each_of_their_records_once(&api).await;
     a_fetch_moves_past_the_records_that_it_skips(&api).await;
     tombstones_pass_a_filter_on_values_only_in_a_compacted_topic(&api).await;
@@ -159,6 +160,46 @@ async fn a_record_that_cannot_be_decided_is_delivered(dev: &Dev, api: &Api) {
     configure(api, "typed", "value.id=7").await.unwrap();
     let member = join(api, options("typed")).await.unwrap();
     assert_eq!(poll_and_leave(api, "typed", member, 7).await, [0, 2, 3, 5, 6]);
+}
+
+async fn a_field_that_no_schema_has_stops_readers_and_queues(dev: &Dev, api: &Api) {
+    api.create_topic("orders", 1, &[]).await;
+    let register = |fields: &str| {
+        let schema = format!("syntax = \"proto3\"; message Order {{ {fields} }}");
+        dev.cli(&["schema", "register", "orders-value", "-", "--format", "protobuf"])
+            .input(schema)
+            .run()
+            .ok();
+    };
+    register("string order_id = 1;");
+    dev.cli(&["produce", "orders", "--encode"]).input("{\"order_id\":\"a\"}\n").run().ok();
+    let fetch = async |filter: &str| {
+        let request = v1::FetchRequest { filter: filter.to_owned(), ..fetch_request("orders", 0, 0) };
+        repeated(async || api.consumer.clone().fetch(request.clone()).await).await
+    };
+    for filter in ["value.orderId=a", "value.order_id=a AND value.is_urgent=true"] {
+        let status = fetch(filter).await.unwrap_err();
+        assert_eq!(status.code(), Code::InvalidArgument);
+        assert!(status.message().contains("no version of its schema has the field"), "{status:?}");
+    }
+    // The same filter can serve another topic, which has the field.
+    let found = fetch("value.order_id=b OR value.is_urgent=true").await.unwrap();
+    assert_eq!(found.partitions[0].next_offset, 1);
+
+    let configure =
+        |filter| dev.cli(&["queue", "configure", "packers", "--topic", "orders", "--filter", filter]);
+    configure("value.orderId=a").run().ok();
+    eventually("the queue names the field", || {
+        let described = dev.cli(&["queue", "describe", "packers"]).run().text();
+        described.contains("has the field in value.orderId=a").then_some(())
+    });
+    configure("value.order_id=a").run().ok();
+    let worked = dev.cli(&["queue", "work", "packers", "orders", "-n", "1", "--decode"]).run().ok().text();
+    assert_eq!(worked.trim(), r#"{"order_id":"a"}"#);
+
+    register("string order_id = 1; bool is_urgent = 2;");
+    let found = fetch("value.is_urgent=true").await.unwrap();
+    assert_eq!(offsets_in(&found.partitions[0]), [0; 0], "older records just lack the field");
 }
 
 async fn readers_of_single_keys_get_each_of_their_records_once(api: &Api) {

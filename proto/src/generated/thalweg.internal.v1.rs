@@ -2253,6 +2253,18 @@ pub struct ScanRequest {
     /// The value of share.fair.by. Empty: tenants are not wanted.
     #[prost(string, tag = "13")]
     pub fair_by: ::prost::alloc::string::String,
+    /// The principal who has set the filter. Records are decoded with its permissions. Empty: with all permissions.
+    #[prost(string, tag = "14")]
+    pub filter_owner: ::prost::alloc::string::String,
+    /// The roles that its identity provider had given it, each as `role:NAME`.
+    #[prost(string, repeated, tag = "15")]
+    pub filter_owner_roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The id of the queue's pass through the partition. Each reset begins a new pass.
+    #[prost(uint64, tag = "16")]
+    pub pass_id: u64,
+    /// The pass has the records from this offset on. Their copies from other passes are left out.
+    #[prost(int64, tag = "17")]
+    pub pass_start: i64,
     /// Where to begin.
     #[prost(oneof = "scan_request::From", tags = "2, 3")]
     pub from: ::core::option::Option<scan_request::From>,
@@ -2682,6 +2694,9 @@ pub struct LettersReply {
     /// To a finish: for each of its partitions, the offset at which a new redrive begins.
     #[prost(int64, repeated, tag = "3")]
     pub start_offsets: ::prost::alloc::vec::Vec<i64>,
+    /// To a claim: for each letter, the id of the queue's pass through the partition of its record. Absent: 0.
+    #[prost(uint64, repeated, tag = "4")]
+    pub pass_ids: ::prost::alloc::vec::Vec<u64>,
 }
 /// Why locked records have not reached their worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -2376,8 +2376,8 @@ pub mod produce_request {
 }
 /// When records are due. Without `due`, each record has its own values in the headers `thalweg-delay` (milliseconds, or
 /// a number with a unit such as `10m`) or `thalweg-deliver-at` (milliseconds since the Unix epoch), and perhaps
-/// `thalweg-delay-id` and `thalweg-delay-replace`. Their values are text. With `due`, these headers are dropped: they may
-/// be left from an earlier delay.
+/// `thalweg-delay-id`. Their values are text. A delay or time that ends with `;replace` has the effect of `replace`. With
+/// `due`, these headers are dropped: they may be left from an earlier delay.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Delay {
     /// The id by which the records can be cancelled. At most 249 bytes. Several records of a topic may have the same id.

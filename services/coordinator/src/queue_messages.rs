@@ -16,6 +16,7 @@ pub fn scan_request(group_id: &str, order: &ScanOrder, wait: Duration) -> intern
         ScanFrom::Offset(offset, epoch) => (ScanStart::Offset(offset), epoch),
         ScanFrom::Time(time) => (ScanStart::TimestampMs(time.as_millis()), None),
     };
+    let owner = order.filter_owner.as_ref();
     internal::ScanRequest {
         partition: Some(internal::QueuedPartition::new(&order.topic, order.at)),
         from: Some(from),
@@ -25,6 +26,10 @@ pub fn scan_request(group_id: &str, order: &ScanOrder, wait: Duration) -> intern
         group_id: group_id.to_owned(),
         known_from: order.known_from,
         filter: order.filter.clone().unwrap_or_default(),
+        filter_owner: owner.map(|owner| owner.principal.to_string()).unwrap_or_default(),
+        filter_owner_roles: owner.iter().flat_map(|owner| &owner.roles).map(ToString::to_string).collect(),
+        pass_id: order.pass.id,
+        pass_start: order.pass.start,
         counted_end: order.counted_end,
         fair_by: order.fair_by.as_ref().map(ToString::to_string).unwrap_or_default(),
         max_records: order.max_records,

@@ -1,11 +1,12 @@
 //! The rights for schemas.
 
 use super::{Secured, with_token};
-use crate::harness::eventually;
+use crate::harness::{eventually, fetch_request};
 use crate::http::Web;
 use crate::queues::json_of;
 use crate::schemas::{ORDER, decoded, numbered, register, try_register};
 use thalweg_proto::v1;
+use thalweg_proto::v1::consumer_service_client::ConsumerServiceClient;
 use thalweg_proto::v1::producer_service_client::ProducerServiceClient;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -63,6 +64,39 @@ fn a_record_is_decoded_only_with_schemas_that_the_reader_may_read() {
         "{}",
         read.stderr
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_filter_waits_for_the_right_to_read_a_schema() {
+    let secured = Secured::start(&[]);
+    secured.admin(&["topic", "create", "orders", "--partitions", "1"]);
+    register(secured.by("admin", &[]), "shop.Order", ORDER);
+    let records = "{\"id\": 1}\n{\"id\": 2}\n";
+    secured.by("admin", &["produce", "orders", "--subject", "shop.Order"]).input(records).run().ok();
+    let token = secured.user("ann");
+    secured.admin(&["acl", "add", "ann", "read", "orders"]);
+    secured.admin(&["acl", "add", "ann", "read,alter-configs", "group:q"]);
+
+    let mut consumer =
+        ConsumerServiceClient::connect(format!("http://{}", secured.dev.addr())).await.unwrap();
+    let request = v1::FetchRequest { filter: "value.id=2".into(), ..fetch_request("orders", 0, 0) };
+    let status = consumer.fetch(with_token(&token, request.clone())).await.unwrap_err();
+    assert_eq!(status.code(), tonic::Code::PermissionDenied, "{status:?}");
+    assert!(!status.message().contains("shop.Order"), "{status:?}");
+
+    // Otherwise the counts of a queue would tell which fields the schema has.
+    secured.by("ann", &["queue", "configure", "q", "--topic", "orders", "--filter", "value.id=2"]).run().ok();
+    let partition = || json_of(secured.by("ann", &["queue", "describe", "q"]))["partitions"][0].clone();
+    eventually("the queue names the cause", || {
+        partition()["problem"].as_str()?.contains("who has set the filter").then_some(())
+    });
+    assert_eq!(partition()["skipped_total"], 0);
+
+    secured.admin(&["acl", "add", "ann", "read", "subject:shop.Order"]);
+    let worked =
+        secured.by("ann", &["queue", "work", "q", "orders", "-n", "1", "--decode"]).run().ok().text();
+    assert!(worked.starts_with(r#"{"id":2,"#), "{worked}");
+    consumer.fetch(with_token(&token, request)).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

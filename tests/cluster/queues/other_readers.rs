@@ -1,7 +1,7 @@
 //! A job that is sent again reaches only its own queue.
 
 use super::start;
-use crate::harness::{Api, eventually, fetch_request};
+use crate::harness::{Api, Dev, eventually, fetch_request};
 use crate::kafka::connect;
 use thalweg_proto::v1;
 use thalweg_tests::kafka;
@@ -60,7 +60,38 @@ async fn no_other_reader_gets_a_retried_redriven_or_repaired_job() {
 
     run("queue reset q --to-earliest --execute", "");
     let replayed = run("queue work q t --until-end -j 1", "");
-    assert_eq!(replayed, format!("{originals}redriven\nrepaired\nnew\n"), "a reset replays the copies too");
+    assert_eq!(replayed, format!("{originals}repaired\nnew\n"), "a repaired job is a record of its own");
+}
+
+#[test]
+fn a_replay_runs_a_redriven_job_once() {
+    let mut dev = start("job\n");
+    let run = |dev: &Dev, line: &str| dev.cli(&Vec::from_iter(line.split(' '))).run().ok().text();
+    let work = |dev: &Dev| run(dev, "queue work q t --until-end -j 1");
+    run(&dev, "topic create failed --partitions 1");
+    run(&dev, "queue configure q --dead-letter-topic failed");
+    // The second redrive is within the deduplication window of the first.
+    for deaths in [1, 2] {
+        let rejecting = dev.cli(&["queue", "work", "q", "t", "--until-end", "--reject-status", "1"]);
+        rejecting.args(["--", "false"]).run().ok();
+        eventually("the dead letter is written", || {
+            let letters = run(&dev, "consume failed --from-beginning --until-end");
+            (letters.lines().count() == deaths).then_some(())
+        });
+        run(&dev, "queue retry q --from-dead-letter-topic");
+        assert_eq!(work(&dev), "job\n", "redrive {deaths}");
+        run(&dev, "queue reset q --to-earliest --execute");
+    }
+    dev.kill();
+    dev.restart();
+    assert_eq!(work(&dev), "job\n");
+
+    run(&dev, "group delete q");
+    assert_eq!(work(&dev), "job\n", "a new queue with the same name");
+
+    run(&dev, "topic trim t --partition 0 --offset 2");
+    run(&dev, "queue reset q --to-earliest --execute");
+    assert_eq!(work(&dev), "job\n", "without its original, the copy is the job");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! [`Condition`]: one test of one part of a record.
 
+use crate::Field;
 use crate::compare::Comparison;
 use crate::field;
 use crate::outcome::Outcome;
@@ -90,7 +91,15 @@ impl Condition {
     }
 
     pub(crate) fn names_field(&self) -> bool {
-        matches!(&self.part, Part::Key(names) | Part::Value(names) if !names.is_empty())
+        self.field().is_some()
+    }
+
+    pub(crate) fn field(&self) -> Option<Field<'_>> {
+        match &self.part {
+            Part::Key(names) if !names.is_empty() => Some(Field::OfKey(names)),
+            Part::Value(names) if !names.is_empty() => Some(Field::OfValue(names)),
+            _ => None,
+        }
     }
 
     /// Whether it compares a whole part with null, as `value=null` and `value!=null` do.

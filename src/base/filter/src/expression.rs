@@ -61,6 +61,17 @@ impl Expression {
         }
     }
 
+    /// The conditions, from the left.
+    pub(crate) fn conditions(&self) -> Vec<&Condition> {
+        match self {
+            Expression::One(condition) => vec![condition],
+            Expression::Not(inner) => inner.conditions(),
+            Expression::All(parts) | Expression::Any(parts) => {
+                parts.iter().flat_map(Expression::conditions).collect()
+            }
+        }
+    }
+
     /// See [`Filter::only_key`](crate::Filter::only_key).
     pub(crate) fn only_key(&self) -> Option<&[u8]> {
         match self {

@@ -18,6 +18,7 @@ use condition::{Condition, Data, Part};
 use expression::{Decision, Expression};
 use outcome::{Doubt, Outcome};
 use parse::Rules;
+use std::cell::Cell;
 use thalweg_proto::v1::DecodedRecord;
 use thalweg_types::batch::Header;
 
@@ -38,6 +39,15 @@ pub struct Filter {
     expression: Expression,
     /// See [`Filter::keeping_tombstones`].
     keeps_tombstones: bool,
+}
+
+/// A field that a condition names, with the path to it. A number in the path can select an element of an array.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Field<'a> {
+    /// A field of the key.
+    OfKey(&'a [String]),
+    /// A field of the value.
+    OfValue(&'a [String]),
 }
 
 /// What a filter says about a record.
@@ -100,12 +110,27 @@ impl Filter {
         !self.expression.has(&|condition| !condition.is_quick())
     }
 
-    /// Whether a condition looks at the key.
-    pub fn reads_key(&self) -> bool {
-        self.expression.has(&|condition| {
-            let [reads_key, _] = condition.parts();
-            reads_key
-        })
+    /// Whether a condition looks at the key, and whether one looks at the value.
+    pub fn parts(&self) -> [bool; 2] {
+        [0, 1].map(|part| self.expression.has(&|condition| condition.parts()[part]))
+    }
+
+    /// The condition that keeps every record from matching, if records never have the fields for which `is_missing`
+    /// returns `true`.
+    pub fn impossible_condition(&self, mut is_missing: impl FnMut(Field<'_>) -> bool) -> Option<&str> {
+        let mut missing = self.expression.conditions();
+        missing.retain(|condition| condition.field().is_some_and(&mut is_missing));
+        let first_needed = Cell::new(None);
+        let decision = self.expression.decide(false, &|condition, is_negated| {
+            let Some(found) = missing.iter().find(|one| std::ptr::eq(**one, condition)) else {
+                return Outcome::Open(Doubt::Undecoded);
+            };
+            if !is_negated && first_needed.get().is_none() {
+                first_needed.set(Some(found.text.as_str()));
+            }
+            Outcome::Fails
+        });
+        if matches!(decision, Decision::Known(false)) { first_needed.get() } else { None }
     }
 
     /// Whether a condition looks at a field. Data with a schema has fields only when it is decoded.

@@ -432,3 +432,19 @@ fn a_tombstone_is_kept_if_the_deleted_value_might_have_matched() {
         assert_eq!(filter.judge_before_decoding(data, std::iter::empty), Some(verdict), "{text}");
     }
 }
+
+#[test]
+fn a_missing_field_is_named_only_if_no_record_can_match() {
+    for (text, expected) in [
+        ("value.typo=1", Some("value.typo=1")),
+        ("key=a AND (value.typo: OR value.typo.id>1)", Some("value.typo:")),
+        ("value.typo=1 OR header.a=b", None),
+        ("NOT value.typo=1", None),
+        ("NOT value.typo=1 AND value.typo.id=2", Some("value.typo.id=2")),
+        ("key.typo=1 AND value.id=1", None),
+    ] {
+        let filter = Filter::strict(text).unwrap();
+        let is_missing = |field: Field<'_>| matches!(field, Field::OfValue(path) if path[0] == "typo");
+        assert_eq!(filter.impossible_condition(is_missing), expected, "{text}");
+    }
+}

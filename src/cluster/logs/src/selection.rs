@@ -1,6 +1,6 @@
 //! [`Selector`]: applies filters to records, with the schemas that they name (design/filters.md).
 
-pub use thalweg_filter::{Filter, Verdict};
+pub use thalweg_filter::{Field, Filter, Verdict};
 
 use crate::CallFuture;
 use crate::caller::{Access, Caller};
@@ -12,6 +12,7 @@ use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::blocking;
 use thalweg_runtime::server::LogLimit;
 use thalweg_types::Offset;
+use thalweg_types::access::Reader;
 
 static UNDECIDED_WARNINGS: LogLimit = LogLimit::new();
 
@@ -32,6 +33,19 @@ impl Decoding {
     pub const STORED: Decoding = Decoding::On { iso_times: false };
 }
 
+/// A filter for the records of one topic.
+#[derive(Debug, Clone)]
+pub struct TopicFilter {
+    /// The topic's name.
+    pub topic: String,
+    /// The filter.
+    pub filter: Arc<Filter>,
+    /// What it sees of data with a schema.
+    pub decoding: Decoding,
+    /// The user whose permissions on schemas count instead of the caller's: the one who has set a queue's filter.
+    pub owner: Option<Reader>,
+}
+
 /// The schema registry, as far as filters need it.
 pub trait SchemaJudge: Send + Sync {
     /// Whether the cluster has a registry.
@@ -41,12 +55,13 @@ pub trait SchemaJudge: Send + Sync {
     /// ones: at least one, and as many as it reaches before other calls should get the thread.
     ///
     /// Errors: `COORDINATOR_NOT_AVAILABLE` if a schema may exist that this broker does not know yet.
+    /// `PERMISSION_DENIED` if a verdict needs a schema that the caller may not read. `INVALID_REQUEST` if no record
+    /// can match, because the topic's schemas lack a field.
     fn judge<'a>(
         &'a self,
         caller: &'a Caller,
-        filter: Arc<Filter>,
+        filter: TopicFilter,
         records: Vec<v1::Record>,
-        iso_times: bool,
     ) -> CallFuture<'a, Vec<Verdict>>;
 }
 
@@ -64,14 +79,15 @@ impl Selector {
 
     /// The verdict on each record. Only [`Verdict::Miss`] allows to skip one.
     ///
-    /// Errors: the filter cannot decide yet. Ask again later.
+    /// Errors: those of [`SchemaJudge::judge`]. The reader must stay before the records, and can ask again later.
     pub async fn judge(
         &self,
         caller: &Caller,
-        filter: &Arc<Filter>,
+        topic_filter: &TopicFilter,
         records: &[v1::Record],
-        decoding: Decoding,
     ) -> Result<Vec<Verdict>, ApiError> {
+        let filter = &topic_filter.filter;
+        let decoding = topic_filter.decoding;
         let mut verdicts = if filter.is_quick() {
             judge_without_schemas(filter, records, decoding)
         } else {
@@ -80,12 +96,12 @@ impl Selector {
             judging.await.map_err(|error| errors::internal("a filter has failed", error))?
         };
         let schemas = self.schemas.as_ref().filter(|schemas| schemas.has_registry());
-        if let (Some(schemas), Decoding::On { iso_times }) = (schemas, decoding) {
+        if let Some(schemas) = schemas {
             let open = Vec::from_iter((0..records.len()).filter(|index| verdicts[*index].is_none()));
             let mut rest = open.as_slice();
             while !rest.is_empty() {
                 let encoded = rest.iter().map(|index| records[*index].clone()).collect();
-                let found = schemas.judge(caller, Arc::clone(filter), encoded, iso_times).await?;
+                let found = schemas.judge(caller, topic_filter.clone(), encoded).await?;
                 let (done, later) = rest.split_at(found.len());
                 for (index, verdict) in done.iter().zip(found) {
                     verdicts[*index] = Some(verdict);
@@ -188,7 +204,13 @@ impl ReaderFilter {
         max_bytes: usize,
     ) -> Result<Option<Offset>, ApiError> {
         let filter = if self.is_compacted(topic) { &self.for_compacted } else { &self.filter };
-        let verdicts = self.selector.judge(&self.caller, filter, records, self.decoding).await?;
+        let topic_filter = TopicFilter {
+            topic: topic.to_owned(),
+            filter: Arc::clone(filter),
+            decoding: self.decoding,
+            owner: None,
+        };
+        let verdicts = self.selector.judge(&self.caller, &topic_filter, records).await?;
         let selected = Selected::of(std::mem::take(records), verdicts, max_records, max_bytes);
         self.caller.access.charge_read_quota(selected.skipped_bytes);
         *records = selected.records;

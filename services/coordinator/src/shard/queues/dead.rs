@@ -141,6 +141,8 @@ impl Shard {
             let mut reply = LettersReply::default();
             for dead_letter in &request.letters {
                 reply.push_states(claim(&mut entry.queue, at, dead_letter, image));
+                let record = record_of(dead_letter, image);
+                reply.pass_ids.push(record.map_or(0, |record| entry.queue.pass_id(record.at)));
             }
             Ok(QueueReply { dead: Some(interrupted), ..reply_with(reply) })
         })

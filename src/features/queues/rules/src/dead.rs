@@ -98,6 +98,11 @@ impl Queue {
         }
     }
 
+    /// The id of the queue's [pass](super::Pass) through a partition.
+    pub fn pass_id(&self, at: TopicIdPartition) -> u64 {
+        self.partitions.get(&at).and_then(|partition| partition.cursor).unwrap_or_default().pass.id
+    }
+
     /// Reserves a dead record for a redrive. Its dead letter may be written when the queue's changes are durable.
     pub fn claim(&mut self, record: Place) {
         self.marks.insert((Mark::Claimed, record.at), &one_offset(record.offset));
@@ -121,13 +126,14 @@ impl Queue {
         self.marks.remove((Mark::Claimed, record.at), &one_offset(record.offset));
     }
 
-    /// Notes that a dead letter was written to its topic. The copy takes the place of the dead record.
+    /// Notes that a dead letter was written to its topic. The copy takes the place of the dead record, unless a reset
+    /// has ended the claim.
     pub fn redriven(&mut self, dead_letter: Place, record: Option<Place>, now: Time) {
         if !self.is_handled(dead_letter) {
             self.marks.insert((Mark::Handled, dead_letter.at), &one_offset(dead_letter.offset));
         }
         if let Some(record) = record {
-            self.discard_dead(record.at, one_offset(record.offset), now);
+            self.found_copy(record, now);
         }
     }
 

@@ -39,7 +39,7 @@ pub use outcomes::{Outcome, Owner, Settled};
 pub use partition::{DeadRange, Event, PartitionSummary};
 pub use runs::RecordCounts;
 pub use state::{Queue, Time};
-pub use stored::{Cursor, FilterOffsets, Page, QueueChange, QueueRecord, QueueValue, Totals};
+pub use stored::{Cursor, FilterOffsets, Page, Pass, QueueChange, QueueRecord, QueueValue, Totals};
 pub use tenants::TenantSummary;
 
 /// The most ranges of records that one partition keeps. At this limit it takes in no new records.

@@ -8,10 +8,11 @@ use super::pages;
 use super::partition::{DeadRange, Event, Partition, Step};
 use super::runs::{DeliveryMode, RecordCounts, Run, RunState};
 use super::state::{Queue, Time};
-use super::stored::Cursor;
+use super::stored::{Cursor, Pass};
 use super::{MAX_DEAD_RANGES, MAX_RANGES};
 use std::ops::Range;
 use std::time::Duration;
+use thalweg_types::access::Reader;
 use thalweg_types::queue::settings::{Settings, Start};
 use thalweg_types::queue::{FairBy, NO_TENANT};
 use thalweg_types::{Timestamp, TopicIdPartition, TopicName};
@@ -70,12 +71,16 @@ pub struct ScanOrder {
     pub from: ScanFrom,
     /// The offset from which the queue knows all records, unless this is its first scan.
     pub known_from: Option<i64>,
+    /// The queue's pass through the partition.
+    pub pass: Pass,
     /// Whether records of open and aborted transactions are left out.
     pub is_read_committed: bool,
     /// Whether the keys are needed.
     pub with_keys: bool,
     /// The filter that selects the records.
     pub filter: Option<String>,
+    /// The caller with whose permissions the filter decodes records. `None`: with all permissions.
+    pub filter_owner: Option<Reader>,
     /// The skipped records below this offset are counted already.
     pub counted_end: i64,
     /// The part of a record that names its tenant, if tenants are needed.
@@ -472,9 +477,11 @@ impl Partition {
             version: self.order_state.version,
             from,
             known_from: step.marks.floor((Mark::Open, step.at)),
+            pass: self.cursor.unwrap_or_default().pass,
             is_read_committed: step.settings.is_read_committed,
             with_keys: step.settings.is_ordered,
             filter: step.settings.filter.clone(),
+            filter_owner: step.filter_owner.cloned(),
             counted_end: self.cursor.unwrap_or_default().filter.counted_end,
             fair_by: step.settings.fair_by.clone(),
             max_records,
@@ -511,10 +518,17 @@ impl Partition {
             return true;
         }
         let is_new = self.cursor.is_none();
+        if is_new {
+            cursor.pass = cursor.pass.next(0, step.now);
+        }
+        // The pass will never run these deleted records, so it needs their copies.
+        let first = self.runs.first_live().map_or(cursor.next, |(first, _)| first);
+        if result.deleted_from(first) > 0 {
+            cursor.pass.start = cursor.pass.start.max(result.log_start);
+        }
         let was_reset = std::mem::take(&mut self.order_state.was_reset);
         let first_needed = cursor.next.max(cursor.filter.passed_end);
         let unscanned = if is_new || was_reset { 0 } else { result.deleted_from(first_needed) };
-        let first = self.runs.first_live().map_or(cursor.next, |(first, _)| first);
         for Scanned { offsets, key, tenant, timestamp, record_bytes } in result.records {
             if cursor.next <= offsets.start && offsets.start < offsets.end && offsets.end <= result.next {
                 cursor.next = offsets.end;

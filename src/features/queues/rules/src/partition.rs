@@ -1,6 +1,6 @@
 //! [`Partition`]: what happens to the records of one partition of a queue.
 
-use super::marks::Marks;
+use super::marks::{Mark, Marks};
 use super::orders::OrderState;
 use super::pages::{PAGE_OFFSETS, Pages, offsets_of};
 use super::runs::{DeliveryMode, LocksByWorker, RecordCounts, Run, RunState, Runs};
@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_types::access::Reader;
 use thalweg_types::planted::{Bug, planted};
 use thalweg_types::queue::NO_TENANT;
 use thalweg_types::queue::settings::Settings;
@@ -80,6 +81,7 @@ pub struct PartitionSummary {
 pub(super) struct Step<'a> {
     pub(super) at: TopicIdPartition,
     pub(super) settings: &'a Settings,
+    pub(super) filter_owner: Option<&'a Reader>,
     pub(super) now: Time,
     pub(super) workers: &'a mut LocksByWorker,
     pub(super) marks: &'a mut Marks,
@@ -311,7 +313,12 @@ impl Partition {
     pub(super) fn reset(&mut self, to: i64, step: &mut Step<'_>) {
         self.read_anew(to, step);
         self.replace_all(0..to, step, |run| !matches!(run.state, RunState::Dead { .. }), |_, _| None);
-        self.cursor.iter_mut().for_each(|cursor| cursor.delivered_end = to);
+        // The new pass runs these records itself, so no redrive may end them.
+        step.marks.remove((Mark::Claimed, step.at), &(to..i64::MAX));
+        if let Some(cursor) = &mut self.cursor {
+            cursor.delivered_end = to;
+            cursor.pass = cursor.pass.next(to, step.now);
+        }
         self.order_state.was_reset = true;
     }
 

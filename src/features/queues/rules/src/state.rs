@@ -16,7 +16,7 @@ use thalweg_group_rules::TopicLookup;
 use thalweg_types::access::Reader;
 use thalweg_types::config::Overrides;
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
-use thalweg_types::queue::settings::{DEAD_LETTER_TOPIC, Key, ORDER_BY_KEY, Settings};
+use thalweg_types::queue::settings::{DEAD_LETTER_TOPIC, FILTER, Key, ORDER_BY_KEY, Settings};
 use thalweg_types::queue::{Holder, MAX_TOPICS, NO_TENANT};
 use thalweg_types::{ErrorCode, PartitionId, Refusal, Timestamp, TopicId, TopicIdPartition, TopicName};
 
@@ -169,7 +169,7 @@ impl Queue {
         self.catching_up.iter().any(|at| is_wanted(*at))
     }
 
-    /// Changes settings: all or none. `caller` is responsible for a dead-letter topic that it names.
+    /// Changes settings: all or none. `caller` is responsible for a dead-letter topic and a filter that it names.
     ///
     /// Errors: `INVALID_CONFIG`, `GROUP_NOT_EMPTY`.
     pub fn configured(
@@ -189,6 +189,12 @@ impl Queue {
         settings.check_job_timeout()?;
         if set.contains_key(DEAD_LETTER_TOPIC) || settings.dead_letter_topic.is_none() {
             value.dead_letter_owner = caller.filter(|_| settings.dead_letter_topic.is_some()).cloned();
+        }
+        if settings.filter.is_none() {
+            value.filter_owner = None;
+        } else if set.contains_key(FILTER) {
+            value.filter_owner =
+                caller.filter(|caller| !caller.is_super_user && **caller != Reader::unknown()).cloned();
         }
         if let Some(topic) =
             settings.dead_letter_topic.as_ref().filter(|topic| value.topics.contains_key(*topic))
@@ -507,6 +513,7 @@ impl Queue {
         let mut step = Step {
             at,
             settings: &self.settings,
+            filter_owner: self.value.filter_owner.as_ref(),
             marks: &mut self.marks,
             now,
             workers: &mut self.workers,

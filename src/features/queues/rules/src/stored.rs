@@ -74,6 +74,10 @@ pub struct QueueValue {
     /// The caller who has named the dead-letter topic. Copies need its rights. `None`: a super user, or any caller
     /// below feature level 17 while access control was not required.
     pub dead_letter_owner: Option<Caller>,
+    /// The caller who has set the filter. Records are decoded with its permissions. `None`: a super user, or a caller
+    /// who needed no credential.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub filter_owner: Option<Caller>,
     /// The topics that the queue reads, each with its id and number of partitions when the queue began to read it.
     /// The start position applies to only these partitions.
     pub topics: BTreeMap<TopicName, Option<(TopicId, i32)>>,
@@ -96,6 +100,28 @@ pub struct Cursor {
     /// How far the filter has come.
     #[serde(default, skip_serializing_if = "FilterOffsets::is_zero")]
     pub filter: FilterOffsets,
+    /// The present pass.
+    #[serde(default)]
+    pub pass: Pass,
+}
+
+/// One run of a queue through a partition, from its start or from a reset on.
+///
+/// The copy that a redrive writes names its pass. Another pass that has the original leaves the copy out, so that it
+/// runs the job once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Pass {
+    /// Differs from the ids of earlier passes, also from those of a deleted queue with the same name.
+    pub id: u64,
+    /// The pass has the records from this offset on.
+    pub start: i64,
+}
+
+impl Pass {
+    /// The pass after this one.
+    pub(super) fn next(self, start: i64, now: Time) -> Pass {
+        Pass { id: now.wall.as_millis().unsigned_abs().max(self.id.saturating_add(1)), start }
+    }
 }
 
 /// The offsets that a queue with a filter keeps in a partition.

@@ -15,6 +15,7 @@ use thalweg_cluster_logs::logs::{
 use thalweg_proto::internal::v1::scan_request::From as Start;
 use thalweg_proto::internal::v1::{ScanRequest, ScanResponse, ScannedBatch, ScannedRecords};
 use thalweg_proto::{ApiError, Detail};
+use thalweg_queue_rules::Pass;
 use thalweg_runtime::blocking;
 use thalweg_types::batch::{BatchError, BatchIter, RecordView};
 use thalweg_types::partitioner::murmur2;
@@ -254,6 +255,7 @@ fn list_records(
     let mut records_left = i64::from(request.max_records);
     let fair_by = FairBy::parse(&request.fair_by);
     let needs_content = request.with_keys || fair_by.is_some() || sieve.is_some();
+    let pass = Pass { id: request.pass_id, start: request.pass_start };
     let mut scratch = Vec::new();
     for batch in BatchIter::new(&batches.bytes) {
         let batch = batch?;
@@ -273,6 +275,10 @@ fn list_records(
                 && let Some(origin) = record.and_then(|record| rules.origin_of(record))
             {
                 if origin.queue == request.group_id {
+                    // Below feature level 20, a server may have written the copy without its pass.
+                    if batch.header.attributes.is_for_one_queue() && origin.is_replayed_by(pass) {
+                        return;
+                    }
                     response.replaced_offsets.push(origin.record.offset);
                 } else if rules.has_had(&origin) {
                     return;

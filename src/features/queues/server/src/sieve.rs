@@ -1,7 +1,7 @@
 //! [`Sieve`]: applies a queue's filter during one scan.
 //!
 //! Only a record that surely fails the filter is skipped. One that the filter can never decide is delivered. If a
-//! schema is unavailable, the scan fails, and the coordinator repeats it.
+//! schema is unavailable or does not fit the filter, the scan fails, and the coordinator repeats it.
 
 use crate::check;
 use bytes::Bytes;
@@ -9,10 +9,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::decode::to_proto;
-use thalweg_cluster_logs::selection::{Decoding, Selector};
-use thalweg_filter::{Filter, Verdict};
+use thalweg_cluster_logs::selection::{Decoding, Selector, TopicFilter};
+use thalweg_filter::Verdict;
+use thalweg_proto::access::principal;
 use thalweg_proto::internal::v1::{ScanRequest, ScanResponse};
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::Reader;
 use thalweg_types::batch::{BatchHeader, RecordView};
 
 /// A scan ends when it has tested this many bytes. Compressed batches can have far more than were read.
@@ -24,7 +26,7 @@ const MAX_BYTES_IN_PLACE: usize = 64 << 10;
 
 /// The filter of one scan, and what it has seen.
 pub struct Sieve {
-    filter: Arc<Filter>,
+    topic_filter: TopicFilter,
     /// The queue has counted the skipped records below this offset.
     counted_end: i64,
     tested_bytes: usize,
@@ -40,8 +42,14 @@ impl Sieve {
         if request.filter.is_empty() {
             return Ok(None);
         }
-        Ok(Some(Sieve {
+        let topic_filter = TopicFilter {
+            topic: request.partition.as_ref().map(|partition| partition.topic.clone()).unwrap_or_default(),
             filter: Arc::new(check::filter(&request.filter)?),
+            decoding: Decoding::STORED,
+            owner: owner_of_filter(request)?,
+        };
+        Ok(Some(Sieve {
+            topic_filter,
             counted_end: request.counted_end,
             tested_bytes: 0,
             undecided: Vec::new(),
@@ -52,7 +60,7 @@ impl Sieve {
 
     /// Whether batches of this size must be tested on a blocking thread.
     pub fn is_slow(&self, stored_bytes: usize) -> bool {
-        !self.filter.is_quick() || stored_bytes > MAX_BYTES_IN_PLACE
+        !self.topic_filter.filter.is_quick() || stored_bytes > MAX_BYTES_IN_PLACE
     }
 
     /// Whether the scan has done as much work as it may.
@@ -66,7 +74,11 @@ impl Sieve {
         let headers: usize =
             record.headers.iter().map(|header| header.key.len() + length(header.value)).sum();
         self.tested_bytes += RECORD_OVERHEAD + length(record.key) + length(record.value) + headers;
-        match self.filter.judge_before_decoding((record.key, record.value), || record.headers.iter()) {
+        match self
+            .topic_filter
+            .filter
+            .judge_before_decoding((record.key, record.value), || record.headers.iter())
+        {
             Some(Verdict::Miss) => {
                 self.count(record.offset.get(), record_bytes);
                 return true;
@@ -86,7 +98,7 @@ impl Sieve {
         caller: &Caller,
     ) -> Result<(), ApiError> {
         if !self.undecided.is_empty() {
-            let verdicts = selector.judge(caller, &self.filter, &self.undecided, Decoding::STORED).await?;
+            let verdicts = selector.judge(caller, &self.topic_filter, &self.undecided).await?;
             let missed = self.undecided.iter().zip(verdicts).filter(|(_, verdict)| *verdict == Verdict::Miss);
             let missed = BTreeSet::from_iter(missed.map(|(record, _)| record.offset));
             response.records.retain(|listed| {
@@ -108,4 +120,16 @@ impl Sieve {
             self.skipped_bytes += u64::from(record_bytes);
         }
     }
+}
+
+fn owner_of_filter(request: &ScanRequest) -> Result<Option<Reader>, ApiError> {
+    if request.filter_owner.is_empty() {
+        return Ok(None);
+    }
+    let roles = request.filter_owner_roles.iter().map(|role| principal(role, "filter_owner_roles"));
+    Ok(Some(Reader {
+        principal: principal(&request.filter_owner, "filter_owner")?,
+        roles: roles.collect::<Result<_, _>>()?,
+        is_super_user: false,
+    }))
 }

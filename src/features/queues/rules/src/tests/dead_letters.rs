@@ -60,6 +60,7 @@ fn the_fate_of_a_dead_letter_outlives_its_record() {
     world.queue.retry_dead(AT, 1..2, world.now);
     world.deliver_all(Outcome::Accept);
     assert_eq!(world.queue.discard_dead(AT, 2..3, world.now), 1);
+    world.queue.claim(record(3));
     world.queue.redriven(dead_letter(3), Some(record(3)), world.now);
     world.queue.retry_dead(AT, 4..5, world.now);
     assert_eq!(world.fates(0..5), [Dead, Ended, Ended, Ended, Retried]);
@@ -85,6 +86,37 @@ fn records_beyond_the_list_stay_dead_and_those_beyond_the_memory_are_unknown() {
     assert!(world.queue.limit_dead_letters(10));
     world.reload();
     assert_eq!(world.fates(499..501), [Fate::Unknown, Fate::Dead]);
+}
+
+#[test]
+fn a_redrive_from_before_a_reset_does_not_end_a_record_that_has_died_again() {
+    let mut world = World::with_dead_letters(2);
+    let first_pass = world.queue.pass_id(AT);
+    world.queue.claim(record(0));
+    world.queue.claim(record(1));
+    world.queue.reset(AT, 1, world.now);
+    world.reload();
+    assert_ne!(world.queue.pass_id(AT), first_pass);
+    world.deliver_all(Outcome::Reject(""));
+    for offset in 0..2 {
+        world.queue.redriven(dead_letter(offset), Some(record(offset)), world.now);
+    }
+    assert_eq!(world.fates(0..2), [Fate::Ended, Fate::Dead]);
+}
+
+#[test]
+fn a_pass_begins_behind_the_deleted_records_that_it_has_not_run() {
+    let pass_start = |world: &World| world.queue.partitions[&AT].cursor.unwrap().pass.start;
+    let mut world = World::new(&[]);
+    world.append(vec![None; 2]);
+    world.deliver_all(Outcome::Accept);
+    world.append(vec![None; 2]);
+    world.log.start = 2;
+    world.reload();
+    assert_eq!(pass_start(&world), 0);
+    world.log.start = 3;
+    world.reload();
+    assert_eq!(pass_start(&world), 3);
 }
 
 #[test]

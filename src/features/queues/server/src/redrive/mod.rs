@@ -109,8 +109,7 @@ impl Redrive {
         if claimed.states().count() != letters.len() {
             return Err(unexpected_reply());
         }
-        let copies =
-            plan.decide(letters.into_iter().zip(claimed.states()), sent_end, &interrupted, &self.request);
+        let copies = plan.decide(letters, &claimed, sent_end, &interrupted, &self.request);
         let written = self.write(copies, &mut plan, self.caller.cap(Instant::now() + WRITE_TIME)).await;
         let (finished, response) = if written.is_ok() { plan.complete() } else { plan.interrupted() };
 

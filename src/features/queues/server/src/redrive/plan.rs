@@ -5,7 +5,7 @@ use crate::letter::{Author, Letter};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use thalweg_cluster_logs::caller::Access;
-use thalweg_proto::internal::v1::{DeadLetter, FinishedLetters, LetterState, QueuedPartition};
+use thalweg_proto::internal::v1::{DeadLetter, FinishedLetters, LetterState, LettersReply, QueuedPartition};
 use thalweg_proto::v1::{RedriveDeadLettersRequest, RedriveDeadLettersResponse};
 use thalweg_proto::{ApiError, v1};
 use thalweg_queue_rules::letter_checksum;
@@ -18,6 +18,8 @@ pub struct Outgoing {
     pub letter: Letter,
     /// The message id of the copy. It is the same in each attempt, so the topic stores only one copy.
     pub message_id: String,
+    /// The id of the queue's pass through the partition of the letter's record.
+    pub pass_id: u64,
     /// Whether the queue has confirmed that this record is dead, and no other doubt is left.
     pub is_verified: bool,
     /// Whether an interrupted redrive has claimed the record, and so may have written the copy.
@@ -76,7 +78,8 @@ impl RedrivePlan {
     /// below the offset `sent_end` already. `interrupted` has the records that were claimed before.
     pub fn decide(
         &mut self,
-        letters: impl Iterator<Item = (Letter, LetterState)>,
+        letters: Vec<Letter>,
+        claimed: &LettersReply,
         sent_end: i64,
         interrupted: &[v1::DeadRecords],
         request: &RedriveDeadLettersRequest,
@@ -86,7 +89,7 @@ impl RedrivePlan {
         );
         let mut outgoing = Vec::new();
         let mut message_ids = BTreeSet::new();
-        for (letter, state) in letters {
+        for (index, (letter, state)) in letters.into_iter().zip(claimed.states()).enumerate() {
             if letter.record.offset < sent_end && !letter.is_incomplete {
                 self.written.push(reference(&letter));
                 continue;
@@ -94,12 +97,13 @@ impl RedrivePlan {
             if !self.admit(&letter, state, request) {
                 continue;
             }
-            let message_id = self.message_id(&letter, &request.group_id);
+            let pass_id = claimed.pass_ids.get(index).copied().unwrap_or(0);
+            let message_id = self.message_id(&letter, &request.group_id, pass_id);
             if message_ids.insert(message_id.clone()) {
                 let is_verified = state == LetterState::Dead && letter.author != Author::Editor;
                 let was_claimed =
                     interrupted.contains(&(letter.topic.clone(), letter.partition, letter.offset));
-                outgoing.push(Outgoing { letter, message_id, is_verified, was_claimed });
+                outgoing.push(Outgoing { letter, message_id, pass_id, is_verified, was_claimed });
             } else {
                 self.response.skipped += 1;
             }
@@ -184,8 +188,8 @@ impl RedrivePlan {
         false
     }
 
-    /// All letters for one record have the same id. A letter that a user has made has its own.
-    fn message_id(&self, letter: &Letter, queue: &str) -> String {
+    /// All letters for one record have the same id in one pass. A letter that a user has made has its own.
+    fn message_id(&self, letter: &Letter, queue: &str, pass_id: u64) -> String {
         let record = &letter.record;
         let (topic, partition, offset) = match letter.partition.zip(letter.offset) {
             Some((partition, offset)) if letter.author != Author::Editor => {
@@ -196,7 +200,9 @@ impl RedrivePlan {
         let topic_id = letter.topic_id.as_ref().map(|id| &id.0[..]);
         let source = letter_checksum(&[Some(queue.as_bytes()), Some(topic), topic_id]);
         let content = letter_checksum(&[record.key.as_deref(), record.value.as_deref()]);
-        format!("{MESSAGE_ID_PREFIX}{source:08x}{content:08x}-{partition}-{offset}")
+        let id = format!("{MESSAGE_ID_PREFIX}{source:08x}{content:08x}-{partition}-{offset}");
+        // A job that dies again in a replay needs a new copy, which deduplication must not drop.
+        if pass_id == 0 || letter.author == Author::Editor { id } else { format!("{id}-{pass_id:x}") }
     }
 
     /// Lets later redrives read a letter again.

@@ -41,13 +41,15 @@ impl Redrive {
             };
             remove_instructions(&mut copy.letter.record, &topic.config);
             let index = target_partition(&copy.letter, topic);
-            let origin = self.origin_of(&copy, topic, index);
-            mark(&mut copy.letter.record, &self.request.group_id, &copy.message_id, origin);
             let (_, of_partition) = targets.entry((&topic.name, index)).or_insert((topic, Vec::new()));
             of_partition.push(copy);
         }
         for ((_, index), (topic, copies)) in targets {
-            let needed = self.needed(topic, index, copies, plan, until).await?;
+            let mut needed = self.needed(topic, index, copies, plan, until).await?;
+            for copy in &mut needed {
+                let origin = self.origin_of(copy, topic, index);
+                mark(&mut copy.letter.record, &self.request.group_id, &copy.message_id, origin);
+            }
             if !needed.is_empty() {
                 self.write_to(topic, index, &needed, plan, until).await?;
             }
@@ -60,7 +62,12 @@ impl Redrive {
         let record =
             Place { at: TopicIdPartition { topic: topic.id, partition }, offset: copy.letter.offset? };
         let is_compacted = topic.config.cleanup_policy.compact;
-        copy.is_verified.then_some(Origin { queue: &self.request.group_id, record, is_compacted })
+        copy.is_verified.then_some(Origin {
+            queue: &self.request.group_id,
+            record,
+            pass_id: copy.pass_id,
+            is_compacted,
+        })
     }
 
     /// Writes copies to one partition, in order. Halves a batch that is refused, to find the copies at fault.

@@ -27,6 +27,12 @@ impl Codec {
         self.types[ROOT].name.as_ref().map(|name| name.full.as_str())
     }
 
+    /// Whether the JSON of some data can have a field with this path.
+    pub(crate) fn may_have_field(&self, path: &[String]) -> bool {
+        // A schema that is no record can be a text with any JSON.
+        !matches!(self.types[ROOT].kind, Kind::Record(_)) || self.types.has_field(ROOT, path)
+    }
+
     /// Whether the whole schema is bytes. Confluent's serializers then write them without their length.
     fn is_raw(&self) -> bool {
         matches!(self.types[ROOT].kind, Kind::Bytes)

@@ -2,6 +2,7 @@
 
 use super::decimal::Decimal;
 use super::time::TimeType;
+use crate::data::without_index;
 use std::collections::{HashMap, HashSet};
 use std::ops::Index;
 
@@ -93,6 +94,23 @@ impl Types {
             [] | [_] => false,
             [first, second] => !self[*first].is_null() && !self[*second].is_null(),
             _ => true,
+        }
+    }
+
+    /// Whether the JSON of a type can have a field with this path. Within an array, the path may omit the index.
+    pub(super) fn has_field(&self, id: TypeId, path: &[String]) -> bool {
+        let [name, rest @ ..] = path else { return true };
+        match &self[id].kind {
+            Kind::Record(record) => {
+                record.field(name).is_some_and(|field| self.has_field(field.type_id, rest))
+            }
+            Kind::Map(values) => self.has_field(*values, rest),
+            Kind::Array(items) => self.has_field(*items, without_index(path)),
+            Kind::Union(branches) if self.names_branch(branches) => branches
+                .iter()
+                .any(|branch| self[*branch].branch_name() == name && self.has_field(*branch, rest)),
+            Kind::Union(branches) => branches.iter().any(|branch| self.has_field(*branch, path)),
+            _ => false,
         }
     }
 }

@@ -85,6 +85,16 @@ impl Codec {
         }
     }
 
+    /// Whether the JSON of some data can have a field with this path.
+    pub(super) fn may_have_field(&self, path: &[String]) -> bool {
+        match self {
+            Codec::Avro(codec) => codec.may_have_field(path),
+            Codec::Protobuf(codec) => codec.may_have_field(path),
+            // Such data is read as its writer has made it, whatever the schema lists.
+            Codec::Json(_) => true,
+        }
+    }
+
     /// Whether data can have this [record name](Self::record_name).
     pub(super) fn has_record_name(&self, name: &str) -> bool {
         match self {

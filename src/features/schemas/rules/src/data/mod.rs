@@ -36,6 +36,14 @@ pub(crate) const MAX_VALUES: usize = 1_000_000;
 /// The bytes of JSON that count as one step.
 pub(crate) const BYTES_OF_STEP: usize = 8;
 
+/// The path to a field within an element of an array, from the path within the array.
+pub(crate) fn without_index(path: &[String]) -> &[String] {
+    match path {
+        [index, rest @ ..] if index.parse::<usize>().is_ok() => rest,
+        _ => path,
+    }
+}
+
 /// How decoding shows dates, times and timestamps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Times {

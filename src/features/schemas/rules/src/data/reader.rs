@@ -73,6 +73,34 @@ impl<'a> RecordReader<'a> {
         }
     }
 
+    /// Notes that a result must not rest on an outdated state of the registry.
+    pub fn require_current_state(&mut self) {
+        self.missed = Missed::Schema;
+    }
+
+    /// Whether data names a schema that exists, and that the caller may not read.
+    pub fn is_denied<'d>(
+        &self,
+        rights: &dyn Rights,
+        part: Part,
+        data: &'d [u8],
+        headers: impl Iterator<Item = Header<'d>>,
+    ) -> bool {
+        let Some(framed) = Framed::of(part, data, headers) else { return false };
+        let ids = self.ids_of(framed.schema);
+        self.registry.choose_schema(&ids, rights).is_some() && self.checked(&ids, rights).is_none()
+    }
+
+    /// Whether the schema with this id is a version of the subject, and no version has a field with this path.
+    pub fn subject_lacks_field(&mut self, subject: &str, id: i32, path: &[String]) -> bool {
+        let lacks = |id: i32| {
+            let codec = self.codecs.prepare(self.registry, id, &mut self.turn);
+            codec.is_ok_and(|codec| !codec.may_have_field(path))
+        };
+        self.registry.has_version(subject, id)
+            && [id].into_iter().chain(self.registry.ids_of_subject(subject)).all(lacks)
+    }
+
     /// Whether the records so far have taken so much work that other requests should get the thread. Continue with
     /// a new reader: this one would at some point refuse records that are valid alone.
     pub fn should_pause(&self) -> bool {

@@ -1,6 +1,7 @@
 //! Records in all formats: their JSON, their validation, and their limits.
 
 mod copies;
+mod fields;
 mod validation;
 
 use super::{Codecs, Encoder, Part, RecordReader, Refusal, Rule, Times};

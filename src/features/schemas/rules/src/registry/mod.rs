@@ -175,6 +175,11 @@ impl Registry {
         self.versions.get(key).is_some_and(|version| !version.is_deleted)
     }
 
+    /// The schemas of a subject from the latest back, also those of soft-deleted versions.
+    pub(crate) fn ids_of_subject(&self, subject: &str) -> impl Iterator<Item = i32> + use<'_> {
+        self.versions_of(subject, true).rev().map(|(_, version)| version.id)
+    }
+
     /// Whether a subject has this schema in a version that is not deleted.
     pub(crate) fn has_version(&self, subject: &str, id: i32) -> bool {
         let subject = Arc::<str>::from(subject);

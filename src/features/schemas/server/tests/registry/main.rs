@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use thalweg_cluster_logs::caller::Access;
 use thalweg_cluster_logs::hooks::RecordValidator;
 use thalweg_cluster_logs::local::partitions::BrokerTier;
-use thalweg_cluster_logs::selection::{Filter, SchemaJudge, Verdict};
+use thalweg_cluster_logs::selection::{Decoding, Filter, SchemaJudge, TopicFilter, Verdict};
 use thalweg_memory_logs::{MemoryBroker, batch, client, client_denied, records};
 use thalweg_object_store::StoreLocation;
 use thalweg_proto::v1::produce_request::Payload;
@@ -158,7 +158,13 @@ async fn only_a_filter_on_keys_waits_for_the_schema_of_a_key() {
     let judge = |filter: &str| {
         let record =
             v1::Record { key: Some(UNKNOWN_ID.into()), value: Some(VALID.into()), ..Default::default() };
-        cluster.schemas.judge(&caller, Arc::new(Filter::strict(filter).unwrap()), vec![record], false)
+        let topic_filter = TopicFilter {
+            topic: "t".to_owned(),
+            filter: Arc::new(Filter::strict(filter).unwrap()),
+            decoding: Decoding::STORED,
+            owner: None,
+        };
+        cluster.schemas.judge(&caller, topic_filter, vec![record])
     };
     assert_eq!(judge("key=hi").await.unwrap_err().code, ErrorCode::CoordinatorNotAvailable);
     assert_eq!(judge("value=hi").await.unwrap(), [Verdict::Match]);

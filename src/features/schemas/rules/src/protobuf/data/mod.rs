@@ -129,6 +129,12 @@ impl Codec {
         self.types[message].descriptor.full_name()
     }
 
+    /// Whether the JSON of one of the file's messages can have a field with this path.
+    pub(crate) fn may_have_field(&self, path: &[String]) -> bool {
+        let mut messages = self.types.declared_in(&self.file);
+        messages.any(|message| self.types.has_field(message, path))
+    }
+
     /// Whether all records of this schema have the same message type.
     pub(crate) fn has_one_message(&self) -> bool {
         matches!(self.outermost[..], [only] if self.types[only].nested[1].is_empty())

@@ -1,7 +1,8 @@
 //! [`Types`]: the messages of a schema, in a form that is quick to look up for each value.
 
+use super::UNKNOWN;
 use super::well_known::Form;
-use crate::data::Fault;
+use crate::data::{Fault, without_index};
 use crate::protobuf::names::{declared, declared_json_name};
 use prost::encoding::WireType;
 use prost_reflect::{DescriptorPool, FileDescriptor, Kind, MessageDescriptor, Syntax};
@@ -78,6 +79,27 @@ impl Types {
 
     pub(super) fn named(&self, full_name: &str) -> Option<usize> {
         self.numbers.get(full_name).copied()
+    }
+
+    /// The numbers of the messages that a file declares.
+    pub(super) fn declared_in(&self, file: &FileDescriptor) -> impl Iterator<Item = usize> {
+        (0..self.messages.len()).filter(|number| self[*number].descriptor.parent_file() == *file)
+    }
+
+    /// Whether the JSON of a message can have a field with this path. Within a list, the path may omit the index.
+    pub(super) fn has_field(&self, number: usize, path: &[String]) -> bool {
+        let message = &self[number];
+        let [name, rest @ ..] = path else { return true };
+        if message.form != Form::Object || name == UNKNOWN {
+            return true;
+        }
+        let Some(field) = message.fields.iter().find(|field| field.name == *name) else { return false };
+        let (inner, rest) = match field.shape {
+            Shape::Map { entry } => (self[entry].fields[1].message, rest.get(1..).unwrap_or_default()),
+            Shape::List { .. } => (field.message, without_index(rest)),
+            _ => (field.message, rest),
+        };
+        inner.map_or(rest.is_empty(), |inner| self.has_field(inner, rest))
     }
 
     /// The message that the type URL of an `Any` names.
