@@ -180,11 +180,12 @@ async fn a_field_that_no_schema_has_stops_readers_and_queues(dev: &Dev, api: &Ap
     for filter in ["value.orderId=a", "value.order_id=a AND value.is_urgent=true"] {
         let status = fetch(filter).await.unwrap_err();
         assert_eq!(status.code(), Code::InvalidArgument);
-        assert!(status.message().contains("no version of its schema has the field"), "{status:?}");
+        assert!(status.message().contains("no version of that schema has the field"), "{status:?}");
     }
-    // The same filter can serve another topic, which has the field.
-    let found = fetch("value.order_id=b OR value.is_urgent=true").await.unwrap();
-    assert_eq!(found.partitions[0].next_offset, 1);
+    // Another topic can have the field, or records without a schema.
+    for filter in ["value.order_id=b OR value.is_urgent=true", "value.is_urgent: AND value.is_urgent=true"] {
+        assert_eq!(fetch(filter).await.unwrap().partitions[0].next_offset, 1);
+    }
 
     let configure =
         |filter| dev.cli(&["queue", "configure", "packers", "--topic", "orders", "--filter", filter]);

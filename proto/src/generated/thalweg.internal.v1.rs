@@ -2315,6 +2315,9 @@ pub struct ScanResponse {
     /// Their estimated size in the log, in bytes.
     #[prost(uint64, tag = "14")]
     pub skipped_bytes: u64,
+    /// The copies from other passes that are left out, because this pass runs their originals.
+    #[prost(int64, repeated, tag = "15")]
+    pub replayed_offsets: ::prost::alloc::vec::Vec<i64>,
 }
 /// The offsets of a stored batch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -54,6 +54,7 @@ pub fn scan_result(response: internal::ScanResponse) -> ScanResult {
         is_at_end: response.is_at_end,
         lost_records: response.lost_records,
         replaced: response.replaced_offsets,
+        replayed: response.replayed_offsets,
         batches: response.batches.iter().map(|batch| batch.offset..batch.end_offset).collect(),
         skipped: response.skipped_records,
         skipped_bytes: response.skipped_bytes,

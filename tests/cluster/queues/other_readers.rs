@@ -1,6 +1,6 @@
 //! A job that is sent again reaches only its own queue.
 
-use super::start;
+use super::{json_of, start};
 use crate::harness::{Api, Dev, eventually, fetch_request};
 use crate::kafka::connect;
 use thalweg_proto::v1;
@@ -92,6 +92,32 @@ fn a_replay_runs_a_redriven_job_once() {
     run(&dev, "topic trim t --partition 0 --offset 2");
     run(&dev, "queue reset q --to-earliest --execute");
     assert_eq!(work(&dev), "job\n", "without its original, the copy is the job");
+}
+
+#[test]
+fn a_replay_ends_the_dead_letter_of_a_copy_only_if_it_runs_the_original() {
+    for (filter, replayed, redriven) in [("value=job", "job\n", ""), ("value=other", "", "job\n")] {
+        let dev = start("job\n");
+        let run = |line: &str| dev.cli(&Vec::from_iter(line.split(' '))).run().ok().text();
+        let reject = || {
+            let rejecting = dev.cli(&["queue", "work", "q", "t", "--until-end", "--reject-status", "1"]);
+            rejecting.args(["--", "false"]).run().ok();
+            eventually("the dead letter is written", || {
+                let partition = &json_of(dev.cli(&["queue", "describe", "q"]))["partitions"][0];
+                (partition["uncopied"] == 0).then_some(())
+            });
+        };
+        run("topic create failed --partitions 1");
+        run("queue configure q --dead-letter-topic failed");
+        reject();
+        run("queue retry q --from-dead-letter-topic");
+        reject();
+        run(&format!("queue configure q --filter {filter}"));
+        run("queue reset q --to-earliest --execute");
+        assert_eq!(run("queue work q t --until-end"), replayed, "{filter}");
+        run("queue retry q --from-dead-letter-topic");
+        assert_eq!(run("queue work q t --until-end"), redriven, "{filter}");
+    }
 }
 
 #[test]

@@ -102,6 +102,11 @@ impl Condition {
         }
     }
 
+    /// Whether it only asks if its part exists, as `value.note:` does.
+    pub(crate) fn asks_for_presence(&self) -> bool {
+        matches!(&self.test, Test::Contains(text) if text.is_empty())
+    }
+
     /// Whether it compares a whole part with null, as `value=null` and `value!=null` do.
     pub(crate) fn asks_for_null(&self) -> bool {
         !self.names_field() && matches!(&self.test, Test::Compare(comparison) if comparison.is_with_null())

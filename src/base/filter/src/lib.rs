@@ -116,10 +116,15 @@ impl Filter {
     }
 
     /// The condition that keeps every record from matching, if records never have the fields for which `is_missing`
-    /// returns `true`.
+    /// returns `true`. A filter that asks whether a field exists expects records without it, so that field does not
+    /// count.
     pub fn impossible_condition(&self, mut is_missing: impl FnMut(Field<'_>) -> bool) -> Option<&str> {
         let mut missing = self.expression.conditions();
-        missing.retain(|condition| condition.field().is_some_and(&mut is_missing));
+        missing.retain(|condition| {
+            let is_optional =
+                self.expression.has(&|other| other.asks_for_presence() && other.part == condition.part);
+            !is_optional && condition.field().is_some_and(&mut is_missing)
+        });
         let first_needed = Cell::new(None);
         let decision = self.expression.decide(false, &|condition, is_negated| {
             let Some(found) = missing.iter().find(|one| std::ptr::eq(**one, condition)) else {

@@ -437,7 +437,8 @@ fn a_tombstone_is_kept_if_the_deleted_value_might_have_matched() {
 fn a_missing_field_is_named_only_if_no_record_can_match() {
     for (text, expected) in [
         ("value.typo=1", Some("value.typo=1")),
-        ("key=a AND (value.typo: OR value.typo.id>1)", Some("value.typo:")),
+        ("key=a AND (value.typo:a OR value.typo.id>1)", Some("value.typo:a")),
+        ("value.typo: AND value.typo=1", None),
         ("value.typo=1 OR header.a=b", None),
         ("NOT value.typo=1", None),
         ("NOT value.typo=1 AND value.typo.id=2", Some("value.typo.id=2")),

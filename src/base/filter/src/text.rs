@@ -44,6 +44,10 @@ impl Text {
         }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.exact.needle().is_empty()
+    }
+
     pub(crate) fn is_in(&self, data: &[u8]) -> bool {
         let has_text = |form: &[u8]| {
             let folded = fold(form);

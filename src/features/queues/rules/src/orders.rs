@@ -3,7 +3,7 @@
 
 use super::batches::StoredBatches;
 use super::dead::Place;
-use super::marks::Mark;
+use super::marks::{Mark, one_offset};
 use super::pages;
 use super::partition::{DeadRange, Event, Partition, Step};
 use super::runs::{DeliveryMode, RecordCounts, Run, RunState};
@@ -80,7 +80,7 @@ pub struct ScanOrder {
     /// The filter that selects the records.
     pub filter: Option<String>,
     /// The caller with whose permissions the filter decodes records. `None`: with all permissions.
-    pub filter_owner: Option<Reader>,
+    pub filter_owner: Option<Box<Reader>>,
     /// The skipped records below this offset are counted already.
     pub counted_end: i64,
     /// The part of a record that names its tenant, if tenants are needed.
@@ -123,6 +123,8 @@ pub struct ScanResult {
     pub lost_records: i64,
     /// The offsets of the dead records whose redriven copies the scan has found.
     pub replaced: Vec<i64>,
+    /// The offsets of the copies that are left out, because the [`Pass`] runs their originals.
+    pub replayed: Vec<i64>,
     /// The offsets of the stored batches that have several records, in order.
     pub batches: Vec<Range<i64>>,
     /// The number of records that the filter has skipped, without those that are counted already.
@@ -481,7 +483,7 @@ impl Partition {
             is_read_committed: step.settings.is_read_committed,
             with_keys: step.settings.is_ordered,
             filter: step.settings.filter.clone(),
-            filter_owner: step.filter_owner.cloned(),
+            filter_owner: step.filter_owner.cloned().map(Box::new),
             counted_end: self.cursor.unwrap_or_default().filter.counted_end,
             fair_by: step.settings.fair_by.clone(),
             max_records,
@@ -544,6 +546,10 @@ impl Partition {
                     self.add(part.start, Run { end: part.end, ..run.clone() }, step);
                 }
             }
+        }
+        // A copy can have died too. Its dead letter would run the job a second time.
+        for &offset in &result.replayed {
+            step.close_dead_letters(&one_offset(offset));
         }
         if step.settings.filter.is_some() {
             cursor.totals.skipped = cursor.totals.skipped.saturating_add(result.skipped);

@@ -158,6 +158,7 @@ impl Queues {
             let broker = Caller::of_broker(self.context.until(deadline));
             sieve.finish(&mut response, &self.selector, &broker).await?;
         }
+        leave_out_replayed(&mut response);
         response.records.dedup_by(|next, last| merge(last, next));
         Ok(response)
     }
@@ -271,24 +272,28 @@ fn list_records(
             if end <= start || record.is_some_and(is_foreign) {
                 return;
             }
+            let mut is_replayed = false;
             if let Some(rules) = copies
                 && let Some(origin) = record.and_then(|record| rules.origin_of(record))
             {
                 if origin.queue == request.group_id {
                     // Below feature level 20, a server may have written the copy without its pass.
-                    if batch.header.attributes.is_for_one_queue() && origin.is_replayed_by(pass) {
-                        return;
+                    is_replayed = batch.header.attributes.is_for_one_queue() && origin.is_replayed_by(pass);
+                    if is_replayed {
+                        response.replayed_offsets.push(start.get());
+                    } else {
+                        response.replaced_offsets.push(origin.record.offset);
                     }
-                    response.replaced_offsets.push(origin.record.offset);
                 } else if rules.has_had(&origin) {
                     return;
                 }
             }
             response.next_offset = end.get();
             response.last_leader_epoch = Some(batch.header.leader_epoch.get());
-            // A redriven copy has replaced its dead job, so no filter may skip it.
+            // No filter may skip a copy that has replaced its dead job. For a replayed one, the filter tells
+            // whether its original runs.
             if let Some((sieve, record)) = sieve.as_mut().zip(record)
-                && !batch.header.attributes.is_for_one_queue()
+                && (is_replayed || !batch.header.attributes.is_for_one_queue())
             {
                 let is_skipped = sieve.skips(record, &batch.header, record_bytes);
                 if sieve.is_exhausted() {
@@ -323,6 +328,14 @@ fn list_records(
     response.last_leader_epoch = batches.last_epoch.map(LeaderEpoch::get);
     response.is_at_end = batches.next_offset >= isolation_of(request).end(&batches.ends);
     Ok(())
+}
+
+/// Removes the replayed copies from the records. Those that the filter has skipped are not reported, because their
+/// originals do not run either.
+fn leave_out_replayed(response: &mut ScanResponse) {
+    let replayed = std::mem::take(&mut response.replayed_offsets);
+    let left_out = response.records.extract_if(.., |listed| replayed.binary_search(&listed.offset).is_ok());
+    response.replayed_offsets = left_out.map(|listed| listed.offset).collect();
 }
 
 /// Adds `next` to `last` if it directly follows, with the same key and tenant, and a similar timestamp and size.

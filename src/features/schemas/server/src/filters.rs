@@ -102,8 +102,9 @@ impl Judge<'_, '_> {
         let Some(condition) = impossible else { return Ok(()) };
         self.reader.require_current_state();
         let message = format!(
-            "the filter would skip all records of {topic}, because no version of its schema has the field in \
-             {condition}; use the names that `thalweg consume {topic} --decode` prints"
+            "the filter would skip every record with the schema of {topic}, because no version of that schema has the \
+             field in {condition}; use the names that `thalweg consume {topic} --decode` prints. If only other \
+             records have the field, also ask for its presence, as in `value.kind: AND value.kind=a`"
         );
         Err(ApiError::invalid("filter", message))
     }
