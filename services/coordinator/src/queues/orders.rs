@@ -31,7 +31,7 @@ pub async fn carry_out(node: Arc<Node>, shard: PartitionId, QueueOrder { group, 
     let result = match order {
         Order::Scan(order) => {
             let result = scan(&node, &group, &order).await;
-            QueueResult::Scan(order, result)
+            QueueResult::Scan(Box::new(order), result)
         }
         Order::Copy(order) => {
             let result = copy(&node, &group, &order, owner.as_ref()).await;

@@ -165,7 +165,7 @@ pub struct QueueOrder {
 #[derive(Debug, Clone, PartialEq)]
 pub enum QueueResult {
     /// A scan.
-    Scan(ScanOrder, Result<ScanResult, String>),
+    Scan(Box<ScanOrder>, Result<ScanResult, String>),
     /// A copy, and the offset up to which it has come.
     Copy(CopyOrder, Result<i64, String>),
 }

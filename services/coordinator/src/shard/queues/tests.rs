@@ -164,7 +164,10 @@ impl Fixture {
                 record_bytes: 100,
             });
         }
-        self.send(ShardCall::QueueResult(GroupId::new(QUEUE).unwrap(), QueueResult::Scan(scan, Ok(result))));
+        self.send(ShardCall::QueueResult(
+            GroupId::new(QUEUE).unwrap(),
+            QueueResult::Scan(Box::new(scan), Ok(result)),
+        ));
     }
 
     /// Appends one record to the partition.

@@ -80,7 +80,7 @@ pub struct ScanOrder {
     /// The filter that selects the records.
     pub filter: Option<String>,
     /// The caller with whose permissions the filter decodes records. `None`: with all permissions.
-    pub filter_owner: Option<Box<Reader>>,
+    pub filter_owner: Option<Reader>,
     /// The skipped records below this offset are counted already.
     pub counted_end: i64,
     /// The part of a record that names its tenant, if tenants are needed.
@@ -483,7 +483,7 @@ impl Partition {
             is_read_committed: step.settings.is_read_committed,
             with_keys: step.settings.is_ordered,
             filter: step.settings.filter.clone(),
-            filter_owner: step.filter_owner.cloned().map(Box::new),
+            filter_owner: step.filter_owner.cloned(),
             counted_end: self.cursor.unwrap_or_default().filter.counted_end,
             fair_by: step.settings.fair_by.clone(),
             max_records,
