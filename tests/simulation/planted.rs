@@ -89,14 +89,13 @@ fn stored_seed(bug: Bug) -> Plan {
     let with_safeguards = Plan::new;
     let without_safeguards = |seed| Plan { safeguards_disabled: true, ..with_safeguards(seed) };
     match bug {
-        Bug::WriteWithoutJoining => without_safeguards(10),
+        Bug::FollowerServesUncommitted => without_safeguards(28),
+        Bug::WriteWithoutJoining => without_safeguards(9),
         Bug::UnfencedOwner => without_safeguards(7),
         Bug::CommitBeforeDurable => without_safeguards(6),
-        Bug::FollowerServesUncommitted
-        | Bug::HighWatermarkAhead
-        | Bug::InSyncWithoutEnd
-        | Bug::MoveBeforeGivenBack => without_safeguards(3),
-        Bug::AckBeforeSync
+        Bug::MarkerBeforeDecision => without_safeguards(4),
+        Bug::HighWatermarkAhead | Bug::InSyncWithoutEnd => without_safeguards(3),
+        Bug::RestoreTearsTransactions
         | Bug::NoDeduplication
         | Bug::TrustsAbortIndex
         | Bug::CommitOfAnybody
