@@ -595,8 +595,13 @@ restore:
   point: ""
   # -- Use only the points of the cluster with this id. Needed if the stores have points of several clusters.
   fromCluster: ""
+  # -- Whether to bring back the users and tokens of the point, also those that were revoked since. A point that
+  # has any needs this or withoutAccess.
+  withAccess: false
   # -- Whether to leave out the users, tokens, ACLs, roles and quotas of the point.
   withoutAccess: false
+  # -- Whether to restore a point of a cluster with access control, although accessControl.mode is not required.
+  allowOpen: false
   # -- Additional labels of the pod.
   podLabels: {}
   # -- Additional annotations of the pod.

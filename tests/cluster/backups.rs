@@ -1,10 +1,13 @@
 //! Restore points and restores. A test whose name has `bNN` excludes that bug of the list in
 //! `docs/internals/hacking.md`. The simulation covers consistency under faults.
 
+mod erasure;
 mod failures;
 mod features;
 mod format;
+mod histories;
 mod records;
+mod state;
 mod stores;
 mod topics;
 

@@ -108,6 +108,7 @@ fn restore_point() -> Point {
         feature_level: 19,
         topics: vec![topic],
         access: Some(vec![Vec::new()]),
+        ..Default::default()
     }
 }
 

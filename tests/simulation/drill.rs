@@ -93,7 +93,7 @@ impl Drill {
 /// Fails if a point lacks an object. Returns the newest complete point that has the whole workload.
 async fn check_store(copy: &SimStore, topics: &[Topic]) -> Result<Option<Wanted>, TierError> {
     let store = Store { location: "simulation".into(), objects: copy.objects() };
-    let mut newest: Option<(PointKey, Series)> = None;
+    let mut newest: Option<(PointKey, Wanted)> = None;
     for series in store.series(None).await? {
         let sizes = series.object_sizes().await?;
         for key in series.points().await? {
@@ -106,11 +106,18 @@ async fn check_store(copy: &SimStore, topics: &[Topic]) -> Result<Option<Wanted>
                 && has_workload(&point, topics)
                 && newest.as_ref().is_none_or(|(other, _)| *other < key)
             {
-                newest = Some((key, series.clone()));
+                newest = Some((key, restore_of(&series, key, &point)));
             }
         }
     }
-    Ok(newest.map(|(key, series)| Wanted { cluster_id: series.cluster_id, point: key.id.0 }))
+    Ok(newest.map(|(_, wanted)| wanted))
+}
+
+/// Every third point is restored as a list of topics.
+fn restore_of(series: &Series, key: PointKey, point: &Point) -> Wanted {
+    let named = point.topics.iter().filter(|topic| !topic.is_internal && key.id.0 % 3 == 0);
+    let topics = named.map(|topic| topic.name.to_string()).collect();
+    Wanted { cluster_id: series.cluster_id.clone(), point: key.id.0, topics }
 }
 
 /// Whether a point has the topics that the checker reads. They are missing at the start, and while they are set aside.

@@ -91,7 +91,7 @@ type RestorePoint struct {
 	TimeMs int64 `protobuf:"varint,4,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// Whether it has every partition up to that moment. Otherwise it is partial.
 	IsComplete bool `protobuf:"varint,5,opt,name=is_complete,json=isComplete,proto3" json:"is_complete,omitempty"`
-	// Whether the cluster that responds has taken it.
+	// Whether the cluster that responds has taken it. A copy of the cluster has the same id, but other points.
 	IsOwn bool `protobuf:"varint,6,opt,name=is_own,json=isOwn,proto3" json:"is_own,omitempty"`
 	// The number of its topics, without internal ones.
 	TopicCount uint32 `protobuf:"varint,7,opt,name=topic_count,json=topicCount,proto3" json:"topic_count,omitempty"`
@@ -106,7 +106,11 @@ type RestorePoint struct {
 	// The number of all gaps.
 	GapCount uint32 `protobuf:"varint,12,opt,name=gap_count,json=gapCount,proto3" json:"gap_count,omitempty"`
 	// Why the point cannot be read. If set, the numbers and lists are empty.
-	Error         string `protobuf:"bytes,13,opt,name=error,proto3" json:"error,omitempty"`
+	Error string `protobuf:"bytes,13,opt,name=error,proto3" json:"error,omitempty"`
+	// The records that partitions have lost, and that earlier points still have: at most 100 entries.
+	Losses []*LostRecords `protobuf:"bytes,14,rep,name=losses,proto3" json:"losses,omitempty"`
+	// The number of all losses.
+	LossCount     uint32 `protobuf:"varint,15,opt,name=loss_count,json=lossCount,proto3" json:"loss_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -232,6 +236,102 @@ func (x *RestorePoint) GetError() string {
 	return ""
 }
 
+func (x *RestorePoint) GetLosses() []*LostRecords {
+	if x != nil {
+		return x.Losses
+	}
+	return nil
+}
+
+func (x *RestorePoint) GetLossCount() uint32 {
+	if x != nil {
+		return x.LossCount
+	}
+	return 0
+}
+
+// Committed records that a partition has lost, for example with a disk.
+type LostRecords struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The topic.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// The partition.
+	Partition int32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	// The first offset.
+	FirstOffset int64 `protobuf:"varint,3,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
+	// The offset after the last one.
+	NextOffset int64 `protobuf:"varint,4,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	// The id of the last point that has them. It does not expire until the loss is accepted.
+	PointId       int64 `protobuf:"varint,5,opt,name=point_id,json=pointId,proto3" json:"point_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LostRecords) Reset() {
+	*x = LostRecords{}
+	mi := &file_thalweg_v1_backup_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LostRecords) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LostRecords) ProtoMessage() {}
+
+func (x *LostRecords) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_backup_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LostRecords.ProtoReflect.Descriptor instead.
+func (*LostRecords) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *LostRecords) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *LostRecords) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *LostRecords) GetFirstOffset() int64 {
+	if x != nil {
+		return x.FirstOffset
+	}
+	return 0
+}
+
+func (x *LostRecords) GetNextOffset() int64 {
+	if x != nil {
+		return x.NextOffset
+	}
+	return 0
+}
+
+func (x *LostRecords) GetPointId() int64 {
+	if x != nil {
+		return x.PointId
+	}
+	return 0
+}
+
 // Something that a partial restore point lacks.
 type MissingPart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -245,7 +345,7 @@ type MissingPart struct {
 
 func (x *MissingPart) Reset() {
 	*x = MissingPart{}
-	mi := &file_thalweg_v1_backup_proto_msgTypes[1]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -257,7 +357,7 @@ func (x *MissingPart) String() string {
 func (*MissingPart) ProtoMessage() {}
 
 func (x *MissingPart) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_backup_proto_msgTypes[1]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -270,7 +370,7 @@ func (x *MissingPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingPart.ProtoReflect.Descriptor instead.
 func (*MissingPart) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{1}
+	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *MissingPart) GetName() string {
@@ -304,7 +404,7 @@ type UnsavedRecords struct {
 
 func (x *UnsavedRecords) Reset() {
 	*x = UnsavedRecords{}
-	mi := &file_thalweg_v1_backup_proto_msgTypes[2]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -316,7 +416,7 @@ func (x *UnsavedRecords) String() string {
 func (*UnsavedRecords) ProtoMessage() {}
 
 func (x *UnsavedRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_backup_proto_msgTypes[2]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -329,7 +429,7 @@ func (x *UnsavedRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsavedRecords.ProtoReflect.Descriptor instead.
 func (*UnsavedRecords) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{2}
+	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *UnsavedRecords) GetTopic() string {
@@ -364,14 +464,16 @@ func (x *UnsavedRecords) GetNextOffset() int64 {
 type CreateRestorePointRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ticket of the last response. 0 in the first call.
-	Ticket        uint64 `protobuf:"varint,1,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	Ticket uint64 `protobuf:"varint,1,opt,name=ticket,proto3" json:"ticket,omitempty"`
+	// Whether to give up the lost records that the newest point names, so that the points with them can expire.
+	AcceptLosses  bool `protobuf:"varint,2,opt,name=accept_losses,json=acceptLosses,proto3" json:"accept_losses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateRestorePointRequest) Reset() {
 	*x = CreateRestorePointRequest{}
-	mi := &file_thalweg_v1_backup_proto_msgTypes[3]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -383,7 +485,7 @@ func (x *CreateRestorePointRequest) String() string {
 func (*CreateRestorePointRequest) ProtoMessage() {}
 
 func (x *CreateRestorePointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_backup_proto_msgTypes[3]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -396,7 +498,7 @@ func (x *CreateRestorePointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRestorePointRequest.ProtoReflect.Descriptor instead.
 func (*CreateRestorePointRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{3}
+	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *CreateRestorePointRequest) GetTicket() uint64 {
@@ -404,6 +506,13 @@ func (x *CreateRestorePointRequest) GetTicket() uint64 {
 		return x.Ticket
 	}
 	return 0
+}
+
+func (x *CreateRestorePointRequest) GetAcceptLosses() bool {
+	if x != nil {
+		return x.AcceptLosses
+	}
+	return false
 }
 
 // The point, or the progress so far.
@@ -423,7 +532,7 @@ type CreateRestorePointResponse struct {
 
 func (x *CreateRestorePointResponse) Reset() {
 	*x = CreateRestorePointResponse{}
-	mi := &file_thalweg_v1_backup_proto_msgTypes[4]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -435,7 +544,7 @@ func (x *CreateRestorePointResponse) String() string {
 func (*CreateRestorePointResponse) ProtoMessage() {}
 
 func (x *CreateRestorePointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_backup_proto_msgTypes[4]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -448,7 +557,7 @@ func (x *CreateRestorePointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRestorePointResponse.ProtoReflect.Descriptor instead.
 func (*CreateRestorePointResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{4}
+	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CreateRestorePointResponse) GetPoint() *RestorePoint {
@@ -494,7 +603,7 @@ type ListRestorePointsRequest struct {
 
 func (x *ListRestorePointsRequest) Reset() {
 	*x = ListRestorePointsRequest{}
-	mi := &file_thalweg_v1_backup_proto_msgTypes[5]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -506,7 +615,7 @@ func (x *ListRestorePointsRequest) String() string {
 func (*ListRestorePointsRequest) ProtoMessage() {}
 
 func (x *ListRestorePointsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_backup_proto_msgTypes[5]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -519,7 +628,7 @@ func (x *ListRestorePointsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRestorePointsRequest.ProtoReflect.Descriptor instead.
 func (*ListRestorePointsRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{5}
+	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListRestorePointsRequest) GetClusterId() string {
@@ -558,7 +667,7 @@ type ListRestorePointsResponse struct {
 
 func (x *ListRestorePointsResponse) Reset() {
 	*x = ListRestorePointsResponse{}
-	mi := &file_thalweg_v1_backup_proto_msgTypes[6]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -570,7 +679,7 @@ func (x *ListRestorePointsResponse) String() string {
 func (*ListRestorePointsResponse) ProtoMessage() {}
 
 func (x *ListRestorePointsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_backup_proto_msgTypes[6]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -583,7 +692,7 @@ func (x *ListRestorePointsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRestorePointsResponse.ProtoReflect.Descriptor instead.
 func (*ListRestorePointsResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{6}
+	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListRestorePointsResponse) GetPoints() []*RestorePoint {
@@ -610,8 +719,8 @@ func (x *ListRestorePointsResponse) GetLocations() []string {
 // What to restore.
 type RestoreBackupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The names or ids of topics, at most 1,000. Each becomes a new topic, and gets the offsets of its groups. Empty: the
-	// whole cluster is restored, which needs a cluster without topics.
+	// The names or ids of topics, at most 1,000. Each becomes a new topic, with its groups, queues, delayed records,
+	// schemas and deny rules. Empty: the whole cluster is restored, which needs a cluster without topics.
 	Topics []string `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	// New names for some of `topics`, by their entry there.
 	NewNames map[string]string `protobuf:"bytes,2,rep,name=new_names,json=newNames,proto3" json:"new_names,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -623,7 +732,8 @@ type RestoreBackupRequest struct {
 	PointId *int64 `protobuf:"varint,5,opt,name=point_id,json=pointId,proto3,oneof" json:"point_id,omitempty"`
 	// Use only points up to this time, in milliseconds since the Unix epoch.
 	TimeMs *int64 `protobuf:"varint,6,opt,name=time_ms,json=timeMs,proto3,oneof" json:"time_ms,omitempty"`
-	// Whether a partial point may be used. Its transactions may be incomplete.
+	// Whether a partial point may be used, and records in lost or damaged objects are left out. Transactions may then be
+	// incomplete.
 	AllowPartial bool `protobuf:"varint,7,opt,name=allow_partial,json=allowPartial,proto3" json:"allow_partial,omitempty"`
 	// The number of replicas of each partition. Absent: as in the point, but at most the number of brokers.
 	ReplicationFactor *int32 `protobuf:"varint,8,opt,name=replication_factor,json=replicationFactor,proto3,oneof" json:"replication_factor,omitempty"`
@@ -635,13 +745,18 @@ type RestoreBackupRequest struct {
 	ValidateOnly bool `protobuf:"varint,11,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	// Whether groups and queues are left out, so that the restore does not read the saved `__consumer_offsets`.
 	WithoutGroups bool `protobuf:"varint,12,opt,name=without_groups,json=withoutGroups,proto3" json:"without_groups,omitempty"`
+	// Whether a restore of the whole cluster brings back the point's users and tokens, also those that were revoked since.
+	// A point that has any needs this or `without_access`.
+	WithAccess bool `protobuf:"varint,13,opt,name=with_access,json=withAccess,proto3" json:"with_access,omitempty"`
+	// Whether the point of a cluster with access control may be restored into one that does not require it.
+	AllowOpen     bool `protobuf:"varint,14,opt,name=allow_open,json=allowOpen,proto3" json:"allow_open,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreBackupRequest) Reset() {
 	*x = RestoreBackupRequest{}
-	mi := &file_thalweg_v1_backup_proto_msgTypes[7]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -653,7 +768,7 @@ func (x *RestoreBackupRequest) String() string {
 func (*RestoreBackupRequest) ProtoMessage() {}
 
 func (x *RestoreBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_backup_proto_msgTypes[7]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -666,7 +781,7 @@ func (x *RestoreBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreBackupRequest.ProtoReflect.Descriptor instead.
 func (*RestoreBackupRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{7}
+	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RestoreBackupRequest) GetTopics() []string {
@@ -753,6 +868,20 @@ func (x *RestoreBackupRequest) GetWithoutGroups() bool {
 	return false
 }
 
+func (x *RestoreBackupRequest) GetWithAccess() bool {
+	if x != nil {
+		return x.WithAccess
+	}
+	return false
+}
+
+func (x *RestoreBackupRequest) GetAllowOpen() bool {
+	if x != nil {
+		return x.AllowOpen
+	}
+	return false
+}
+
 // The plan of a restore.
 type RestoreBackupResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -774,7 +903,7 @@ type RestoreBackupResponse struct {
 
 func (x *RestoreBackupResponse) Reset() {
 	*x = RestoreBackupResponse{}
-	mi := &file_thalweg_v1_backup_proto_msgTypes[8]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -786,7 +915,7 @@ func (x *RestoreBackupResponse) String() string {
 func (*RestoreBackupResponse) ProtoMessage() {}
 
 func (x *RestoreBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_backup_proto_msgTypes[8]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -799,7 +928,7 @@ func (x *RestoreBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreBackupResponse.ProtoReflect.Descriptor instead.
 func (*RestoreBackupResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{8}
+	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RestoreBackupResponse) GetRestoreId() uint64 {
@@ -867,7 +996,7 @@ type RestoredTopic struct {
 
 func (x *RestoredTopic) Reset() {
 	*x = RestoredTopic{}
-	mi := &file_thalweg_v1_backup_proto_msgTypes[9]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -879,7 +1008,7 @@ func (x *RestoredTopic) String() string {
 func (*RestoredTopic) ProtoMessage() {}
 
 func (x *RestoredTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_backup_proto_msgTypes[9]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -892,7 +1021,7 @@ func (x *RestoredTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredTopic.ProtoReflect.Descriptor instead.
 func (*RestoredTopic) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{9}
+	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RestoredTopic) GetSourceName() string {
@@ -953,7 +1082,7 @@ type DescribeRestoreRequest struct {
 
 func (x *DescribeRestoreRequest) Reset() {
 	*x = DescribeRestoreRequest{}
-	mi := &file_thalweg_v1_backup_proto_msgTypes[10]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -965,7 +1094,7 @@ func (x *DescribeRestoreRequest) String() string {
 func (*DescribeRestoreRequest) ProtoMessage() {}
 
 func (x *DescribeRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_backup_proto_msgTypes[10]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -978,7 +1107,7 @@ func (x *DescribeRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRestoreRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{10}
+	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{11}
 }
 
 // The state of a restore.
@@ -996,7 +1125,7 @@ type DescribeRestoreResponse struct {
 	DoneBytes uint64 `protobuf:"varint,5,opt,name=done_bytes,json=doneBytes,proto3" json:"done_bytes,omitempty"`
 	// What fails at the moment: at most 100 entries. The brokers retry.
 	Failures []*RestoreFailure `protobuf:"bytes,6,rep,name=failures,proto3" json:"failures,omitempty"`
-	// What a finished restore could not restore. One sentence each.
+	// What a finished restore has left out, because of `allow_partial`. One sentence each.
 	Warnings      []string `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1004,7 +1133,7 @@ type DescribeRestoreResponse struct {
 
 func (x *DescribeRestoreResponse) Reset() {
 	*x = DescribeRestoreResponse{}
-	mi := &file_thalweg_v1_backup_proto_msgTypes[11]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1016,7 +1145,7 @@ func (x *DescribeRestoreResponse) String() string {
 func (*DescribeRestoreResponse) ProtoMessage() {}
 
 func (x *DescribeRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_backup_proto_msgTypes[11]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1029,7 +1158,7 @@ func (x *DescribeRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRestoreResponse.ProtoReflect.Descriptor instead.
 func (*DescribeRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{11}
+	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DescribeRestoreResponse) GetRestoreId() uint64 {
@@ -1094,7 +1223,7 @@ type RestoreFailure struct {
 
 func (x *RestoreFailure) Reset() {
 	*x = RestoreFailure{}
-	mi := &file_thalweg_v1_backup_proto_msgTypes[12]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1106,7 +1235,7 @@ func (x *RestoreFailure) String() string {
 func (*RestoreFailure) ProtoMessage() {}
 
 func (x *RestoreFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_backup_proto_msgTypes[12]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1119,7 +1248,7 @@ func (x *RestoreFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreFailure.ProtoReflect.Descriptor instead.
 func (*RestoreFailure) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{12}
+	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RestoreFailure) GetMessage() string {
@@ -1145,7 +1274,7 @@ type CancelRestoreRequest struct {
 
 func (x *CancelRestoreRequest) Reset() {
 	*x = CancelRestoreRequest{}
-	mi := &file_thalweg_v1_backup_proto_msgTypes[13]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1157,7 +1286,7 @@ func (x *CancelRestoreRequest) String() string {
 func (*CancelRestoreRequest) ProtoMessage() {}
 
 func (x *CancelRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_backup_proto_msgTypes[13]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1170,7 +1299,7 @@ func (x *CancelRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRestoreRequest.ProtoReflect.Descriptor instead.
 func (*CancelRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{13}
+	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{14}
 }
 
 // The restore is cancelled.
@@ -1182,7 +1311,7 @@ type CancelRestoreResponse struct {
 
 func (x *CancelRestoreResponse) Reset() {
 	*x = CancelRestoreResponse{}
-	mi := &file_thalweg_v1_backup_proto_msgTypes[14]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1194,7 +1323,7 @@ func (x *CancelRestoreResponse) String() string {
 func (*CancelRestoreResponse) ProtoMessage() {}
 
 func (x *CancelRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_backup_proto_msgTypes[14]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1207,7 +1336,7 @@ func (x *CancelRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRestoreResponse.ProtoReflect.Descriptor instead.
 func (*CancelRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{14}
+	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{15}
 }
 
 // The state of a cluster's backups.
@@ -1229,7 +1358,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_thalweg_v1_backup_proto_msgTypes[15]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1241,7 +1370,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_backup_proto_msgTypes[15]
+	mi := &file_thalweg_v1_backup_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1254,7 +1383,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{15}
+	return file_thalweg_v1_backup_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *BackupStatus) GetIsEnabled() bool {
@@ -1297,7 +1426,7 @@ var File_thalweg_v1_backup_proto protoreflect.FileDescriptor
 const file_thalweg_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"\x17thalweg/v1/backup.proto\x12\n" +
-	"thalweg.v1\"\x9c\x03\n" +
+	"thalweg.v1\"\xec\x03\n" +
 	"\fRestorePoint\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x03R\x02id\x12\x1d\n" +
 	"\n" +
@@ -1315,7 +1444,17 @@ const file_thalweg_v1_backup_proto_rawDesc = "" +
 	" \x01(\rR\fmissingCount\x12.\n" +
 	"\x04gaps\x18\v \x03(\v2\x1a.thalweg.v1.UnsavedRecordsR\x04gaps\x12\x1b\n" +
 	"\tgap_count\x18\f \x01(\rR\bgapCount\x12\x14\n" +
-	"\x05error\x18\r \x01(\tR\x05error\"9\n" +
+	"\x05error\x18\r \x01(\tR\x05error\x12/\n" +
+	"\x06losses\x18\x0e \x03(\v2\x17.thalweg.v1.LostRecordsR\x06losses\x12\x1d\n" +
+	"\n" +
+	"loss_count\x18\x0f \x01(\rR\tlossCount\"\xa0\x01\n" +
+	"\vLostRecords\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12!\n" +
+	"\ffirst_offset\x18\x03 \x01(\x03R\vfirstOffset\x12\x1f\n" +
+	"\vnext_offset\x18\x04 \x01(\x03R\n" +
+	"nextOffset\x12\x19\n" +
+	"\bpoint_id\x18\x05 \x01(\x03R\apointId\"9\n" +
 	"\vMissingPart\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x88\x01\n" +
@@ -1324,9 +1463,10 @@ const file_thalweg_v1_backup_proto_rawDesc = "" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12!\n" +
 	"\ffirst_offset\x18\x03 \x01(\x03R\vfirstOffset\x12\x1f\n" +
 	"\vnext_offset\x18\x04 \x01(\x03R\n" +
-	"nextOffset\"3\n" +
+	"nextOffset\"X\n" +
 	"\x19CreateRestorePointRequest\x12\x16\n" +
-	"\x06ticket\x18\x01 \x01(\x04R\x06ticket\"\xa6\x01\n" +
+	"\x06ticket\x18\x01 \x01(\x04R\x06ticket\x12#\n" +
+	"\raccept_losses\x18\x02 \x01(\bR\facceptLosses\"\xa6\x01\n" +
 	"\x1aCreateRestorePointResponse\x12.\n" +
 	"\x05point\x18\x01 \x01(\v2\x18.thalweg.v1.RestorePointR\x05point\x12\x16\n" +
 	"\x06ticket\x18\x02 \x01(\x04R\x06ticket\x12%\n" +
@@ -1342,7 +1482,7 @@ const file_thalweg_v1_backup_proto_rawDesc = "" +
 	"\x19ListRestorePointsResponse\x120\n" +
 	"\x06points\x18\x01 \x03(\v2\x18.thalweg.v1.RestorePointR\x06points\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\rR\x05total\x12\x1c\n" +
-	"\tlocations\x18\x03 \x03(\tR\tlocations\"\xdf\x04\n" +
+	"\tlocations\x18\x03 \x03(\tR\tlocations\"\x9f\x05\n" +
 	"\x14RestoreBackupRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12K\n" +
 	"\tnew_names\x18\x02 \x03(\v2..thalweg.v1.RestoreBackupRequest.NewNamesEntryR\bnewNames\x12#\n" +
@@ -1357,7 +1497,11 @@ const file_thalweg_v1_backup_proto_rawDesc = "" +
 	"\x0fwithout_schemas\x18\n" +
 	" \x01(\bR\x0ewithoutSchemas\x12#\n" +
 	"\rvalidate_only\x18\v \x01(\bR\fvalidateOnly\x12%\n" +
-	"\x0ewithout_groups\x18\f \x01(\bR\rwithoutGroups\x1a;\n" +
+	"\x0ewithout_groups\x18\f \x01(\bR\rwithoutGroups\x12\x1f\n" +
+	"\vwith_access\x18\r \x01(\bR\n" +
+	"withAccess\x12\x1d\n" +
+	"\n" +
+	"allow_open\x18\x0e \x01(\bR\tallowOpen\x1a;\n" +
 	"\rNewNamesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\v\n" +
@@ -1440,53 +1584,55 @@ func file_thalweg_v1_backup_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_thalweg_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_thalweg_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_thalweg_v1_backup_proto_goTypes = []any{
 	(BackupRestoreState)(0),            // 0: thalweg.v1.BackupRestoreState
 	(*RestorePoint)(nil),               // 1: thalweg.v1.RestorePoint
-	(*MissingPart)(nil),                // 2: thalweg.v1.MissingPart
-	(*UnsavedRecords)(nil),             // 3: thalweg.v1.UnsavedRecords
-	(*CreateRestorePointRequest)(nil),  // 4: thalweg.v1.CreateRestorePointRequest
-	(*CreateRestorePointResponse)(nil), // 5: thalweg.v1.CreateRestorePointResponse
-	(*ListRestorePointsRequest)(nil),   // 6: thalweg.v1.ListRestorePointsRequest
-	(*ListRestorePointsResponse)(nil),  // 7: thalweg.v1.ListRestorePointsResponse
-	(*RestoreBackupRequest)(nil),       // 8: thalweg.v1.RestoreBackupRequest
-	(*RestoreBackupResponse)(nil),      // 9: thalweg.v1.RestoreBackupResponse
-	(*RestoredTopic)(nil),              // 10: thalweg.v1.RestoredTopic
-	(*DescribeRestoreRequest)(nil),     // 11: thalweg.v1.DescribeRestoreRequest
-	(*DescribeRestoreResponse)(nil),    // 12: thalweg.v1.DescribeRestoreResponse
-	(*RestoreFailure)(nil),             // 13: thalweg.v1.RestoreFailure
-	(*CancelRestoreRequest)(nil),       // 14: thalweg.v1.CancelRestoreRequest
-	(*CancelRestoreResponse)(nil),      // 15: thalweg.v1.CancelRestoreResponse
-	(*BackupStatus)(nil),               // 16: thalweg.v1.BackupStatus
-	nil,                                // 17: thalweg.v1.RestoreBackupRequest.NewNamesEntry
+	(*LostRecords)(nil),                // 2: thalweg.v1.LostRecords
+	(*MissingPart)(nil),                // 3: thalweg.v1.MissingPart
+	(*UnsavedRecords)(nil),             // 4: thalweg.v1.UnsavedRecords
+	(*CreateRestorePointRequest)(nil),  // 5: thalweg.v1.CreateRestorePointRequest
+	(*CreateRestorePointResponse)(nil), // 6: thalweg.v1.CreateRestorePointResponse
+	(*ListRestorePointsRequest)(nil),   // 7: thalweg.v1.ListRestorePointsRequest
+	(*ListRestorePointsResponse)(nil),  // 8: thalweg.v1.ListRestorePointsResponse
+	(*RestoreBackupRequest)(nil),       // 9: thalweg.v1.RestoreBackupRequest
+	(*RestoreBackupResponse)(nil),      // 10: thalweg.v1.RestoreBackupResponse
+	(*RestoredTopic)(nil),              // 11: thalweg.v1.RestoredTopic
+	(*DescribeRestoreRequest)(nil),     // 12: thalweg.v1.DescribeRestoreRequest
+	(*DescribeRestoreResponse)(nil),    // 13: thalweg.v1.DescribeRestoreResponse
+	(*RestoreFailure)(nil),             // 14: thalweg.v1.RestoreFailure
+	(*CancelRestoreRequest)(nil),       // 15: thalweg.v1.CancelRestoreRequest
+	(*CancelRestoreResponse)(nil),      // 16: thalweg.v1.CancelRestoreResponse
+	(*BackupStatus)(nil),               // 17: thalweg.v1.BackupStatus
+	nil,                                // 18: thalweg.v1.RestoreBackupRequest.NewNamesEntry
 }
 var file_thalweg_v1_backup_proto_depIdxs = []int32{
-	2,  // 0: thalweg.v1.RestorePoint.missing:type_name -> thalweg.v1.MissingPart
-	3,  // 1: thalweg.v1.RestorePoint.gaps:type_name -> thalweg.v1.UnsavedRecords
-	1,  // 2: thalweg.v1.CreateRestorePointResponse.point:type_name -> thalweg.v1.RestorePoint
-	1,  // 3: thalweg.v1.ListRestorePointsResponse.points:type_name -> thalweg.v1.RestorePoint
-	17, // 4: thalweg.v1.RestoreBackupRequest.new_names:type_name -> thalweg.v1.RestoreBackupRequest.NewNamesEntry
-	1,  // 5: thalweg.v1.RestoreBackupResponse.point:type_name -> thalweg.v1.RestorePoint
-	10, // 6: thalweg.v1.RestoreBackupResponse.topics:type_name -> thalweg.v1.RestoredTopic
-	0,  // 7: thalweg.v1.DescribeRestoreResponse.state:type_name -> thalweg.v1.BackupRestoreState
-	13, // 8: thalweg.v1.DescribeRestoreResponse.failures:type_name -> thalweg.v1.RestoreFailure
-	0,  // 9: thalweg.v1.BackupStatus.restore_state:type_name -> thalweg.v1.BackupRestoreState
-	4,  // 10: thalweg.v1.BackupService.CreateRestorePoint:input_type -> thalweg.v1.CreateRestorePointRequest
-	6,  // 11: thalweg.v1.BackupService.ListRestorePoints:input_type -> thalweg.v1.ListRestorePointsRequest
-	8,  // 12: thalweg.v1.BackupService.RestoreBackup:input_type -> thalweg.v1.RestoreBackupRequest
-	11, // 13: thalweg.v1.BackupService.DescribeRestore:input_type -> thalweg.v1.DescribeRestoreRequest
-	14, // 14: thalweg.v1.BackupService.CancelRestore:input_type -> thalweg.v1.CancelRestoreRequest
-	5,  // 15: thalweg.v1.BackupService.CreateRestorePoint:output_type -> thalweg.v1.CreateRestorePointResponse
-	7,  // 16: thalweg.v1.BackupService.ListRestorePoints:output_type -> thalweg.v1.ListRestorePointsResponse
-	9,  // 17: thalweg.v1.BackupService.RestoreBackup:output_type -> thalweg.v1.RestoreBackupResponse
-	12, // 18: thalweg.v1.BackupService.DescribeRestore:output_type -> thalweg.v1.DescribeRestoreResponse
-	15, // 19: thalweg.v1.BackupService.CancelRestore:output_type -> thalweg.v1.CancelRestoreResponse
-	15, // [15:20] is the sub-list for method output_type
-	10, // [10:15] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	3,  // 0: thalweg.v1.RestorePoint.missing:type_name -> thalweg.v1.MissingPart
+	4,  // 1: thalweg.v1.RestorePoint.gaps:type_name -> thalweg.v1.UnsavedRecords
+	2,  // 2: thalweg.v1.RestorePoint.losses:type_name -> thalweg.v1.LostRecords
+	1,  // 3: thalweg.v1.CreateRestorePointResponse.point:type_name -> thalweg.v1.RestorePoint
+	1,  // 4: thalweg.v1.ListRestorePointsResponse.points:type_name -> thalweg.v1.RestorePoint
+	18, // 5: thalweg.v1.RestoreBackupRequest.new_names:type_name -> thalweg.v1.RestoreBackupRequest.NewNamesEntry
+	1,  // 6: thalweg.v1.RestoreBackupResponse.point:type_name -> thalweg.v1.RestorePoint
+	11, // 7: thalweg.v1.RestoreBackupResponse.topics:type_name -> thalweg.v1.RestoredTopic
+	0,  // 8: thalweg.v1.DescribeRestoreResponse.state:type_name -> thalweg.v1.BackupRestoreState
+	14, // 9: thalweg.v1.DescribeRestoreResponse.failures:type_name -> thalweg.v1.RestoreFailure
+	0,  // 10: thalweg.v1.BackupStatus.restore_state:type_name -> thalweg.v1.BackupRestoreState
+	5,  // 11: thalweg.v1.BackupService.CreateRestorePoint:input_type -> thalweg.v1.CreateRestorePointRequest
+	7,  // 12: thalweg.v1.BackupService.ListRestorePoints:input_type -> thalweg.v1.ListRestorePointsRequest
+	9,  // 13: thalweg.v1.BackupService.RestoreBackup:input_type -> thalweg.v1.RestoreBackupRequest
+	12, // 14: thalweg.v1.BackupService.DescribeRestore:input_type -> thalweg.v1.DescribeRestoreRequest
+	15, // 15: thalweg.v1.BackupService.CancelRestore:input_type -> thalweg.v1.CancelRestoreRequest
+	6,  // 16: thalweg.v1.BackupService.CreateRestorePoint:output_type -> thalweg.v1.CreateRestorePointResponse
+	8,  // 17: thalweg.v1.BackupService.ListRestorePoints:output_type -> thalweg.v1.ListRestorePointsResponse
+	10, // 18: thalweg.v1.BackupService.RestoreBackup:output_type -> thalweg.v1.RestoreBackupResponse
+	13, // 19: thalweg.v1.BackupService.DescribeRestore:output_type -> thalweg.v1.DescribeRestoreResponse
+	16, // 20: thalweg.v1.BackupService.CancelRestore:output_type -> thalweg.v1.CancelRestoreResponse
+	16, // [16:21] is the sub-list for method output_type
+	11, // [11:16] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_backup_proto_init() }
@@ -1494,16 +1640,16 @@ func file_thalweg_v1_backup_proto_init() {
 	if File_thalweg_v1_backup_proto != nil {
 		return
 	}
-	file_thalweg_v1_backup_proto_msgTypes[5].OneofWrappers = []any{}
-	file_thalweg_v1_backup_proto_msgTypes[7].OneofWrappers = []any{}
-	file_thalweg_v1_backup_proto_msgTypes[15].OneofWrappers = []any{}
+	file_thalweg_v1_backup_proto_msgTypes[6].OneofWrappers = []any{}
+	file_thalweg_v1_backup_proto_msgTypes[8].OneofWrappers = []any{}
+	file_thalweg_v1_backup_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_backup_proto_rawDesc), len(file_thalweg_v1_backup_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   17,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -134,6 +134,9 @@
 {{- if and .Values.operator.enabled .Values.operator.allNamespaces -}}
 {{- $wrong = append $wrong "restore.enabled makes the operator wait for a restore, and with operator.allNamespaces that would block the topics and users of other clusters: turn off operator.allNamespaces until you turn off restore.enabled" -}}
 {{- end -}}
+{{- if and $restore.withAccess $restore.withoutAccess -}}
+{{- $wrong = append $wrong "restore.withAccess and restore.withoutAccess are both set: keep one" -}}
+{{- end -}}
 {{- if and $restore.time $restore.point -}}
 {{- $wrong = append $wrong "restore.time and restore.point are both set: keep one" -}}
 {{- end -}}

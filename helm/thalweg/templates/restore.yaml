@@ -30,7 +30,9 @@ spec:
 {{- /* A number from a values file is a float, which would be printed with an exponent. */}}
 {{- with $values.point }}{{ $args = append $args (print "--point=" (ternary . (int64 .) (kindIs "string" .))) }}{{ end }}
 {{- with $values.fromCluster }}{{ $args = append $args (print "--from-cluster=" .) }}{{ end }}
+{{- if $values.withAccess }}{{ $args = append $args "--with-access" }}{{ end }}
 {{- if $values.withoutAccess }}{{ $args = append $args "--without-access" }}{{ end }}
+{{- if $values.allowOpen }}{{ $args = append $args "--allow-open" }}{{ end }}
 {{- $client := dict "root" . "kind" "test" "spec" dict }}
 {{- $spec := merge (dict "topologySpread" dict "antiAffinity" "none") (pick .Values.controller "terminationGracePeriodSeconds" "priorityClassName" "nodeSelector" "tolerations") }}
 {{- $pod := dict "root" . "kind" "restore" "spec" (merge $spec $values (dict "podLabels" dict "podAnnotations" dict)) "settings" list }}

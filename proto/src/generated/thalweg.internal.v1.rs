@@ -2318,6 +2318,19 @@ pub struct ScanResponse {
     /// The copies from other passes that are left out, because this pass runs their originals.
     #[prost(int64, repeated, tag = "15")]
     pub replayed_offsets: ::prost::alloc::vec::Vec<i64>,
+    /// The copies among `records` whose dead records lie before the pass, in order.
+    #[prost(message, repeated, tag = "16")]
+    pub inherited_copies: ::prost::alloc::vec::Vec<InheritedCopy>,
+}
+/// A copy of a job that has died before the offset at which the queue's pass begins.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InheritedCopy {
+    /// The offset of the copy.
+    #[prost(int64, tag = "1")]
+    pub offset: i64,
+    /// The offset of the job's first record. All copies of a job have the same.
+    #[prost(int64, tag = "2")]
+    pub first_offset: i64,
 }
 /// The offsets of a stored batch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2386,7 +2399,7 @@ pub struct QueueCall {
     /// The step.
     #[prost(
         oneof = "queue_call::Step",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 40, 41, 42, 30, 19"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 40, 41, 42, 30, 19, 43"
     )]
     pub step: ::core::option::Option<queue_call::Step>,
 }
@@ -2438,7 +2451,56 @@ pub mod queue_call {
         /// are written. It is answered at once. Only the answer to `lock` allows a delivery.
         #[prost(fixed64, tag = "19")]
         PreviewLocks(u64),
+        /// Gives the queue a part of its saved state, and creates the queue if necessary.
+        #[prost(message, tag = "43")]
+        Import(super::ImportQueue),
     }
+}
+/// A part of the state that a queue had in topics that are being restored. Other topics are ignored, so a late or
+/// repeated call never moves the queue back.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImportQueue {
+    /// The state, as records of __consumer_offsets. The first is that of the queue itself.
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<SavedQueueRecord>,
+    /// The topics that get it.
+    #[prost(message, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<ImportedTopic>,
+    /// The version of the broker's metadata. A coordinator with older metadata lets the broker retry.
+    #[prost(uint64, tag = "3")]
+    pub metadata_version: u64,
+    /// Only checks that the queue can take the state. The topics need not exist.
+    #[prost(bool, tag = "4")]
+    pub validate_only: bool,
+}
+/// A record of a queue in __consumer_offsets.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SavedQueueRecord {
+    /// Its key.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// Its value.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+}
+/// A topic that gets the saved state of another one.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportedTopic {
+    /// The name of the saved topic.
+    #[prost(string, tag = "1")]
+    pub source_name: ::prost::alloc::string::String,
+    /// Its id, 16 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub source_id: ::prost::bytes::Bytes,
+    /// The name of the topic in this cluster.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// Its id, 16 bytes.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub id: ::prost::bytes::Bytes,
+    /// For each partition, the offset below which both topics have the same records.
+    #[prost(int64, repeated, tag = "5")]
+    pub ends: ::prost::alloc::vec::Vec<i64>,
 }
 /// The owner of locks.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3916,12 +3978,15 @@ pub struct RestoreOffsets {
     /// The version of the broker's metadata. A coordinator with older metadata lets the broker retry.
     #[prost(uint64, tag = "3")]
     pub metadata_version: u64,
-    /// Whether the id is that of a queue. It continues at these offsets, in topics that are being restored.
+    /// Set by brokers of 0.11 if the id is that of a queue. The call is then refused, until they are upgraded.
     #[prost(bool, tag = "4")]
     pub is_queue: bool,
     /// Set if a mirror has copied the offsets. Only those of its topics are committed then.
     #[prost(enumeration = "MirroredOffsets", tag = "5")]
     pub mirrored: i32,
+    /// The saved filter. A group that has offsets only in topics that are being restored gets it back.
+    #[prost(string, optional, tag = "6")]
+    pub filter: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Cancels a call.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4923,6 +4988,28 @@ pub struct AppendDueRequest {
 /// All in-sync replicas have the records.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendDueResponse {}
+/// A part of what a shard had stored for one partition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportInShardRequest {
+    /// The shard.
+    #[prost(int32, tag = "1")]
+    pub shard: i32,
+    /// The id of the topic, 16 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// The partition.
+    #[prost(int32, tag = "3")]
+    pub partition: i32,
+    /// The number of the part, from 0 on. The shard ignores a part that it has already.
+    #[prost(int32, tag = "4")]
+    pub sequence: i32,
+    /// The records, as a batch of __delayed that begins at offset 0.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub batch: ::prost::bytes::Bytes,
+}
+/// The shard has the part.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportInShardResponse {}
 /// Generated client implementations.
 pub mod delay_shard_service_client {
     #![allow(
@@ -5092,6 +5179,21 @@ pub mod delay_shard_service_client {
             let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
             Ok(response.map(crate::unary::Incoming::downcast))
         }
+        /// Stores saved records of a topic that is being restored. Answers when they are durable.
+        pub async fn import_in_shard(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ImportInShardRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ImportInShardResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.DelayShardService/ImportInShard";
+            let method = GrpcMethod::new("thalweg.internal.v1.DelayShardService", "ImportInShard");
+            let codec = crate::unary::Codec::decoding::<super::ImportInShardResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
         /// Appends records that are due to a partition that the broker leads. The topic's checks do not apply again.
         pub async fn append_due(
             &mut self,
@@ -5161,6 +5263,14 @@ pub mod delay_shard_service_server {
             request: tonic::Request<super::RescheduleInShardRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RescheduleInShardResponse>,
+            tonic::Status,
+        >;
+        /// Stores saved records of a topic that is being restored. Answers when they are durable.
+        async fn import_in_shard(
+            &self,
+            request: tonic::Request<super::ImportInShardRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ImportInShardResponse>,
             tonic::Status,
         >;
         /// Appends records that are due to a partition that the broker leads. The topic's checks do not apply again.
@@ -5288,6 +5398,13 @@ pub mod delay_shard_service_server {
                     let handler = crate::unary::Handler::new(
                         &self.inner,
                         |service, request| T::reschedule_in_shard(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                "/thalweg.internal.v1.DelayShardService/ImportInShard" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::import_in_shard(service, request),
                     );
                     crate::unary::serve(handler, settings, req)
                 }

@@ -8449,7 +8449,7 @@ pub struct RestorePoint {
     /// Whether it has every partition up to that moment. Otherwise it is partial.
     #[prost(bool, tag = "5")]
     pub is_complete: bool,
-    /// Whether the cluster that responds has taken it.
+    /// Whether the cluster that responds has taken it. A copy of the cluster has the same id, but other points.
     #[prost(bool, tag = "6")]
     pub is_own: bool,
     /// The number of its topics, without internal ones.
@@ -8473,6 +8473,31 @@ pub struct RestorePoint {
     /// Why the point cannot be read. If set, the numbers and lists are empty.
     #[prost(string, tag = "13")]
     pub error: ::prost::alloc::string::String,
+    /// The records that partitions have lost, and that earlier points still have: at most 100 entries.
+    #[prost(message, repeated, tag = "14")]
+    pub losses: ::prost::alloc::vec::Vec<LostRecords>,
+    /// The number of all losses.
+    #[prost(uint32, tag = "15")]
+    pub loss_count: u32,
+}
+/// Committed records that a partition has lost, for example with a disk.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LostRecords {
+    /// The topic.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// The partition.
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// The first offset.
+    #[prost(int64, tag = "3")]
+    pub first_offset: i64,
+    /// The offset after the last one.
+    #[prost(int64, tag = "4")]
+    pub next_offset: i64,
+    /// The id of the last point that has them. It does not expire until the loss is accepted.
+    #[prost(int64, tag = "5")]
+    pub point_id: i64,
 }
 /// Something that a partial restore point lacks.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8506,6 +8531,9 @@ pub struct CreateRestorePointRequest {
     /// The ticket of the last response. 0 in the first call.
     #[prost(uint64, tag = "1")]
     pub ticket: u64,
+    /// Whether to give up the lost records that the newest point names, so that the points with them can expire.
+    #[prost(bool, tag = "2")]
+    pub accept_losses: bool,
 }
 /// The point, or the progress so far.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8552,8 +8580,8 @@ pub struct ListRestorePointsResponse {
 /// What to restore.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RestoreBackupRequest {
-    /// The names or ids of topics, at most 1,000. Each becomes a new topic, and gets the offsets of its groups. Empty: the
-    /// whole cluster is restored, which needs a cluster without topics.
+    /// The names or ids of topics, at most 1,000. Each becomes a new topic, with its groups, queues, delayed records,
+    /// schemas and deny rules. Empty: the whole cluster is restored, which needs a cluster without topics.
     #[prost(string, repeated, tag = "1")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// New names for some of `topics`, by their entry there.
@@ -8574,7 +8602,8 @@ pub struct RestoreBackupRequest {
     /// Use only points up to this time, in milliseconds since the Unix epoch.
     #[prost(int64, optional, tag = "6")]
     pub time_ms: ::core::option::Option<i64>,
-    /// Whether a partial point may be used. Its transactions may be incomplete.
+    /// Whether a partial point may be used, and records in lost or damaged objects are left out. Transactions may then be
+    /// incomplete.
     #[prost(bool, tag = "7")]
     pub allow_partial: bool,
     /// The number of replicas of each partition. Absent: as in the point, but at most the number of brokers.
@@ -8592,6 +8621,13 @@ pub struct RestoreBackupRequest {
     /// Whether groups and queues are left out, so that the restore does not read the saved `__consumer_offsets`.
     #[prost(bool, tag = "12")]
     pub without_groups: bool,
+    /// Whether a restore of the whole cluster brings back the point's users and tokens, also those that were revoked since.
+    /// A point that has any needs this or `without_access`.
+    #[prost(bool, tag = "13")]
+    pub with_access: bool,
+    /// Whether the point of a cluster with access control may be restored into one that does not require it.
+    #[prost(bool, tag = "14")]
+    pub allow_open: bool,
 }
 /// The plan of a restore.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8664,7 +8700,7 @@ pub struct DescribeRestoreResponse {
     /// What fails at the moment: at most 100 entries. The brokers retry.
     #[prost(message, repeated, tag = "6")]
     pub failures: ::prost::alloc::vec::Vec<RestoreFailure>,
-    /// What a finished restore could not restore. One sentence each.
+    /// What a finished restore has left out, because of `allow_partial`. One sentence each.
     #[prost(string, repeated, tag = "7")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }

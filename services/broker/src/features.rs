@@ -6,7 +6,7 @@ use crate::access::{AccessControl, owned};
 use crate::config::BrokerConfig;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use thalweg_backup::{BackupSettings, Backups};
+use thalweg_backup::{BackupSettings, Backups, MirrorSources};
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::hooks::WriteHooks;
 use thalweg_cluster_logs::local::partitions::BrokerTier;
@@ -14,7 +14,7 @@ use thalweg_cluster_logs::selection::Selector;
 use thalweg_cluster_logs::{CallFuture, ClusterLogs, LocalBroker};
 use thalweg_cluster_tasks::ClusterTasks;
 use thalweg_coordinator_client::CoordinatorClient;
-use thalweg_delays::Delays;
+use thalweg_delays::{DelayedState, Delays};
 use thalweg_groups::Groups;
 use thalweg_mirror::{Destination, Mirrors, SourceRegistry};
 use thalweg_offset_import::{GroupStore, ImportRule, OffsetImporter};
@@ -24,12 +24,14 @@ use thalweg_runtime::byte_budget::Charge;
 use thalweg_runtime::{Dialer, Supervisor};
 use thalweg_schemas::Schemas;
 use thalweg_search::{DecodingSearch, Matches, SchemaDecoder, Searches};
+use thalweg_state_transfer::{DenyRules, StateKind, States, TopicState};
 use thalweg_tiering::{RestoredSchemas, SchemaBackup, Tiering, TieringSettings};
 use thalweg_transactions::{ProducerOwners, Transactions};
 use thalweg_types::ProducerId;
 use thalweg_types::access::Principal;
 use thalweg_types::batch::BatchError;
 use thalweg_types::config::Overrides;
+use tokio::time::Instant;
 
 /// The cluster's logs, and the features on top of them.
 #[derive(Clone)]
@@ -94,7 +96,6 @@ impl Features {
         let tasks = Arc::new(ClusterTasks::of(local));
         let group_store = Arc::new(GroupsAdapter { groups: groups.clone(), queues: queues.clone() });
         let offsets = Arc::new(OffsetImporter::new(local.clone(), logs.clone(), group_store));
-        let backups = Arc::new(Backups::new(local.clone(), tasks.clone(), offsets.clone(), backups));
         let settings =
             TieringSettings { location: config.store.location.clone(), is_default: config.store.is_default };
         let tiering =
@@ -102,6 +103,17 @@ impl Features {
         let destination = Arc::new(MirrorAdapter { schemas: schemas.clone(), tiering: tiering.clone() });
         let mirrors =
             Arc::new(Mirrors::new(local.clone(), logs.clone(), tasks.clone(), offsets, destination, dialer));
+        let states = States::new(|kind| -> Arc<dyn TopicState> {
+            match kind {
+                StateKind::DenyRules => Arc::new(DenyRules(local.clone())),
+                StateKind::Schemas => schemas.clone(),
+                StateKind::Groups => groups.clone(),
+                StateKind::Queues => queues.clone(),
+                StateKind::DelayedRecords => Arc::new(DelayedState(delays.clone())),
+            }
+        });
+        let sources = Arc::new(SourcesAdapter(mirrors.clone()));
+        let backups = Arc::new(Backups::new(local.clone(), tasks.clone(), states, sources, backups));
         Features {
             logs,
             tasks,
@@ -190,11 +202,10 @@ impl GroupStore for GroupsAdapter {
         &'a self,
         caller: &'a Caller,
         request: v1::CommitOffsetsRequest,
-        kind: v1::GroupKind,
         rule: ImportRule,
     ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
         match rule {
-            ImportRule::Awaited => self.groups.restore_offsets(caller, request, kind),
+            ImportRule::Awaited => self.groups.restore_offsets(caller, request),
             ImportRule::IfUnread => without_charge(self.groups.commit_offsets(caller, request)),
             ImportRule::Mirrored(stage) => self.groups.mirror_offsets(caller, request, stage),
         }
@@ -258,6 +269,15 @@ impl Destination for MirrorAdapter {
 
     fn complete_settings(&self, settings: &mut Overrides) -> Result<(), ApiError> {
         self.tiering.apply_default(settings)
+    }
+}
+
+/// Mirrors, as backups use them.
+struct SourcesAdapter(Arc<Mirrors>);
+
+impl MirrorSources for SourcesAdapter {
+    fn catch_up(&self, until: Instant) -> CallFuture<'_, ()> {
+        self.0.catch_up(until)
     }
 }
 

@@ -1,7 +1,9 @@
 //! Points and restores while brokers, controllers or objects fail.
 
 use super::{numbers, objects, offline, read, start, start_cluster, take_point};
-use crate::harness::{Api, Commands, ContinuousProducer, Dev, Pace, Store, copy_folder, eventually};
+use crate::harness::{
+    Api, Commands, ContinuousProducer, Dev, Pace, Store, Transactional, copy_folder, eventually,
+};
 use std::fs;
 use std::path::PathBuf;
 use thalweg_tests::kafka::{fetch_request, produce_request};
@@ -98,6 +100,39 @@ async fn an_unfinished_restore_is_hidden_and_can_be_cancelled_and_survives_a_cra
     dev.ok("backup restore --once");
     assert_eq!(read(&dev, "t"), numbers(0..10));
     assert_eq!(dev.ok("consume t --group g --until-end"), numbers(3..10));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn lost_and_damaged_objects_cost_only_their_offsets_and_no_aborted_record_returns() {
+    let store = Store::folder();
+    let dev = start(&store);
+    write_two_points(&dev);
+    let _damaged = Damaged::newest(&store);
+    let api = Api::connect(&dev).await;
+    let mut producer = Transactional::open(&api, "p").await;
+    producer.write("t", 0, &["aborted"]).await.unwrap();
+    take_point(&dev);
+    producer.abort().await.unwrap();
+    dev.write("t", "lost\n");
+    eventually("the marker is written", || read(&dev, "t").ends_with("lost\n").then_some(()));
+    take_point(&dev);
+    let lost = objects(&store, "data").pop().unwrap();
+    producer.write("t", 0, &["committed"]).await.unwrap();
+    producer.commit().await.unwrap();
+    take_point(&dev);
+    fs::remove_file(lost).unwrap();
+
+    dev.command("backup restore t=copy").run().refused(&["t-0, offsets 11 to 12", "--allow-partial"]);
+    let named = dev.command("backup restore t=copy --allow-partial").run().ok().stderr;
+    for part in ["t-0, offsets 5 to 9", "t-0, offsets 11 to 12", "the transaction from offset 10 on"] {
+        assert!(
+            named.contains(&format!("left out: {part}")) || named.contains(&format!("t-0: {part}")),
+            "{named}"
+        );
+    }
+    assert_eq!(read(&dev, "copy"), numbers(0..5) + "committed\n");
+    assert_eq!(dev.ok("consume copy --group g --until-end"), numbers(3..5) + "committed\n");
 }
 
 /// Stops a restore of `t` as `copy` at the damage, and returns a copy of the controller's data.

@@ -11,7 +11,8 @@ fn a_backup_of_the_first_format_is_restored() {
     unpack(&from_workspace(Path::new("tests/stored/backup-1.tar.zst")), store.path());
     offline(&store, "verify").run().ok();
     let dev = start(&store);
-    dev.ok("backup restore");
+    dev.command("backup restore").run().refused(&["--allow-open"]);
+    dev.ok("backup restore --allow-open --with-access");
     assert_eq!(read(&dev, "plain -p 0") + &read(&dev, "plain -p 1"), numbers(1..61));
     assert!(dev.ok("topic describe plain").contains("retention.ms"));
     assert!(read(&dev, "state -f %k=%s,").ends_with("b=2,a=3,"));

@@ -1,7 +1,7 @@
 //! Restores of chosen topics into a running cluster.
 
 use super::{finish_jobs, numbers, read, replace, start, take_point};
-use crate::harness::{Commands, Dev, RunningCommand, Store};
+use crate::harness::{Commands, Dev, RunningCommand, Store, eventually};
 
 #[test]
 fn dev_restores_a_topic_beside_the_original_without_any_setup() {
@@ -51,22 +51,45 @@ fn b17_both_generations_of_a_recreated_topic_can_be_restored() {
 
 #[test]
 #[ignore = "slow"]
-fn a_queue_of_a_purged_topic_resumes_at_its_first_unfinished_job_and_what_it_lacks_is_named() {
-    let store = Store::folder();
-    let dev = start(&store);
-    dev.ok("topic create jobs --partitions 1");
+fn a_queue_that_reads_other_topics_keeps_its_settings_and_its_progress_there() {
+    let dev = Dev::start();
+    dev.ok("topic create jobs other --partitions 1");
     dev.write("jobs", &numbers(0..3));
+    dev.write("other", "once\n");
     finish_jobs(&dev, "[02]");
     dev.write("jobs", &numbers(3..5));
     take_point(&dev);
+    assert_eq!(dev.ok("queue work q other --until-end"), "once\n");
+    dev.ok("queue configure q --deliveries 7");
+    let settings = dev.json("queue describe q")["settings"].clone();
     dev.ok("topic delete jobs --purge");
-    for (server, lacks) in
-        [(&dev, "dead jobs in jobs. They begin at offset 1"), (&start(&store), "It was at offset 3")]
-    {
-        let restored = server.command("backup restore jobs").run();
-        assert!(restored.code == 1 && restored.stderr.contains(lacks), "{}", restored.stderr);
+    dev.ok("backup restore jobs");
+    assert_eq!(dev.json("queue describe q")["settings"], settings);
+    assert_eq!(dev.ok("queue work q jobs other --until-end -j 1"), numbers(3..5));
+    dev.ok("queue retry q");
+    assert_eq!(dev.ok("queue work q jobs --until-end"), "1\n");
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_id_of_the_wrong_kind_refuses_the_restore_before_any_change() {
+    let store = Store::folder();
+    let old = start(&store);
+    old.ok("topic create jobs --partitions 1");
+    old.write("jobs", "job\n");
+    finish_jobs(&old, "job");
+    old.ok("group reset-offsets g --topic jobs --to-latest --execute");
+    take_point(&old);
+    let dev = start(&store);
+    for (create, id) in [("queue configure g", "g"), ("group configure q --filter key=a", "q")] {
+        dev.ok(create);
+        dev.command("backup restore jobs")
+            .run()
+            .refused(&[&format!(" {id} cannot get its"), "--without-groups"]);
+        assert_eq!(dev.ok("topic list"), "");
+        dev.ok(&format!("group delete {id}"));
     }
-    assert_eq!(dev.ok("queue work q jobs --until-end"), numbers(3..5));
+    dev.ok("backup restore jobs");
 }
 
 #[test]
@@ -118,15 +141,19 @@ fn a_group_resumes_at_its_saved_offset_in_a_deleted_topic_that_keeps_its_name() 
 
 #[test]
 #[ignore = "slow"]
-fn a_copy_does_not_wait_for_the_queues_of_its_original() {
+fn retention_keeps_the_unfinished_jobs_of_a_copy() {
     let dev = Dev::start();
-    dev.ok("topic create t --partitions 1");
+    dev.ok("topic create t --partitions 1 -c segment.ms=100 -c remote.storage.enable=true");
     dev.ok("queue configure q --topic t");
-    dev.ok("topic alter t -c retention.queues=q -c retention.ms=1d");
+    dev.write("t", "job\n");
+    dev.ok("topic alter t -c retention.ms=100");
     take_point(&dev);
     dev.ok("backup restore t=copy");
-    let described = dev.ok("topic describe copy");
-    assert!(described.contains("retention.ms") && !described.contains("retention.queues"), "{described}");
+    dev.ok("topic create unread --partitions 1 -c segment.ms=100 -c retention.ms=100 -c remote.storage.enable=true");
+    dev.write("unread", "expires later than the copy\n");
+    eventually("retention has run", || read(&dev, "unread").is_empty().then_some(()));
+    assert_eq!(dev.ok("queue work q copy --until-end"), "job\n");
+    eventually("the finished job expires", || read(&dev, "copy").is_empty().then_some(()));
 }
 
 #[test]

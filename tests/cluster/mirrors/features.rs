@@ -27,6 +27,27 @@ fn the_backup_of_a_mirror_returns_as_an_ordinary_topic() {
 
 #[test]
 #[ignore = "slow"]
+fn a_standby_takes_a_complete_point_only_if_it_has_whole_transactions() {
+    let store = Store::folder();
+    let mut source = Site::with_topic(&[]);
+    let copy = Site::start_with(&[("THALWEG_BACKUP", &store.url), ("THALWEG_BACKUP_INTERVAL", "0s")]);
+    copy.ok(&format!("mirror create m --from {}", source.kafka));
+    source.write("t --transactional-id p", "committed\n");
+    await_copy(&source, &copy, "t");
+    copy.ok("backup create");
+
+    // Only the source knows whether the transaction has records in other partitions.
+    source.dev.kill();
+    let partial = copy.command("backup create").run();
+    assert!(
+        partial.code == 1 && partial.stderr.contains("a part of a mirrored transaction"),
+        "{}",
+        partial.stderr
+    );
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_message_id_of_the_source_is_a_duplicate_after_a_switchover() {
     let source = Site::with_topic(&[]);
     source.write("t --message-id one", "first\n");

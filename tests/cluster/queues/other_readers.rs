@@ -1,7 +1,7 @@
 //! A job that is sent again reaches only its own queue.
 
 use super::{json_of, start};
-use crate::harness::{Api, Dev, eventually, fetch_request};
+use crate::harness::{Api, Commands, Dev, eventually, fetch_request};
 use crate::kafka::connect;
 use thalweg_proto::v1;
 use thalweg_tests::kafka;
@@ -117,6 +117,43 @@ fn a_replay_ends_the_dead_letter_of_a_copy_only_if_it_runs_the_original() {
         assert_eq!(run("queue work q t --until-end"), replayed, "{filter}");
         run("queue retry q --from-dead-letter-topic");
         assert_eq!(run("queue work q t --until-end"), redriven, "{filter}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_reset_past_the_original_runs_one_copy_of_the_job_and_leaves_it_no_dead_record() {
+    for steps in [
+        "reject redrive 0 reject redrive 1",
+        "reject redrive 0 reject 1",
+        "reject redrive reject redrive 1 reject redrive 2",
+        "reject redrive reject redrive 0 reject redrive 2",
+        "reject redrive reject redrive reject redrive 1 reject 3",
+    ] {
+        let mut dev = start("job\n");
+        dev.ok("topic create failed --partitions 1");
+        dev.ok("queue configure q --dead-letter-topic failed");
+        for step in steps.split(' ') {
+            match step {
+                "reject" => {
+                    dev.command("queue work q t --until-end --reject-status 1")
+                        .args(["--", "false"])
+                        .run()
+                        .ok();
+                    eventually("the dead letter is written", || {
+                        (dev.json("queue describe q")["partitions"][0]["uncopied"] == 0).then_some(())
+                    });
+                }
+                "redrive" => _ = dev.ok("queue retry q --from-dead-letter-topic"),
+                offset => _ = dev.ok(&format!("queue reset q --topic t --to-offset {offset} --execute")),
+            }
+        }
+        assert_eq!(dev.ok("queue work q t --until-end"), "job\n", "{steps}");
+        dev.kill();
+        dev.restart();
+        dev.ok("queue retry q --from-dead-letter-topic");
+        dev.ok("queue retry q");
+        assert_eq!(dev.ok("queue work q t --until-end"), "", "{steps}");
     }
 }
 

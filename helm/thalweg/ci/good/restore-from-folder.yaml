@@ -6,4 +6,4 @@ broker:
   extraVolumes: [{name: backups, persistentVolumeClaim: {claimName: backups}}]
   extraVolumeMounts: [{name: backups, mountPath: /backups}]
 networkPolicy: {enabled: true, egress: {restricted: true}}
-restore: {enabled: true, point: "9007199254740993"}
+restore: {enabled: true, point: "9007199254740993", withAccess: true, allowOpen: true}

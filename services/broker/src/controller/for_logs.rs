@@ -10,6 +10,7 @@ use thalweg_metadata::Command;
 use thalweg_metadata::backup::BackupChange;
 use thalweg_metadata::mirror::MirrorCommand;
 use thalweg_proto::v1;
+use thalweg_types::access::AccessChange;
 use thalweg_types::{BrokerId, MetadataVersion};
 
 impl ControllerCalls for ControllerLink {
@@ -43,6 +44,10 @@ impl ControllerCalls for ControllerLink {
 
     fn change_backup(&self, change: BackupChange, within: Duration) -> CallFuture<'_, MetadataVersion> {
         Box::pin(self.propose(Command::Backup(change), Repeat::Safe, within))
+    }
+
+    fn change_access(&self, changes: Vec<AccessChange>, within: Duration) -> CallFuture<'_, MetadataVersion> {
+        Box::pin(async move { ControllerLink::change_access(self, &changes, within).await })
     }
 
     fn change_mirror(&self, command: MirrorCommand, within: Duration) -> CallFuture<'_, MetadataVersion> {

@@ -69,6 +69,15 @@ impl DelayShardService for DelayShard {
         Ok(Response::new(self.delays.reschedule_in_shard(request.into_inner(), until).await?))
     }
 
+    async fn import_in_shard(
+        &self,
+        request: Request<internal::ImportInShardRequest>,
+    ) -> Result<Response<internal::ImportInShardResponse>, Status> {
+        let until = until(&request);
+        let _charge = self.charge(&request.get_ref().batch)?;
+        Ok(Response::new(self.delays.import_in_shard(request.into_inner(), until).await?))
+    }
+
     async fn append_due(
         &self,
         request: Request<internal::AppendDueRequest>,

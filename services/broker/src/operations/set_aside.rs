@@ -7,9 +7,10 @@ use std::collections::{BTreeSet, HashMap};
 use thalweg_cluster_logs::local::time_left;
 use thalweg_metadata::access::SET_ASIDE_ACCESS;
 use thalweg_proto::{ApiError, v1};
+use thalweg_state_transfer::{Mode, protect_copy};
 use thalweg_types::access::{Operation, Resource};
 use thalweg_types::internal_topics::is_reserved;
-use thalweg_types::{ErrorCode, TopicId};
+use thalweg_types::{ErrorCode, TopicId, TopicName};
 
 impl Admin {
     pub async fn list_set_aside(
@@ -33,8 +34,17 @@ impl Admin {
                 access.check(operation, Resource::ALL_TOPICS)?;
             }
         }
-        for source in self.names_to_check(caller, &request.topics).await? {
-            check_restore(access, &source, &request.new_name)?;
+        let is_renamed = !request.new_name.is_empty();
+        let sources = self.names_to_check(caller, &request.topics, is_renamed).await?;
+        for source in &sources {
+            check_restore(access, source, &request.new_name)?;
+        }
+        // The controllers refuse a name that is taken or not valid, and that must not get any rules.
+        let is_free = self.local.context.metadata.image().topic(&request.new_name).is_none();
+        if is_free && TopicName::new(&request.new_name).is_ok() && request.topics.len() == 1 {
+            for source in &sources {
+                protect_copy(&self.local, source, &request.new_name, &[], Mode::Apply).await?;
+            }
         }
         let answer = self.controller.restore_set_aside(request, time_left(until)).await?;
         self.local.wait_applied(answer.metadata_version, until).await?;
@@ -49,22 +59,24 @@ impl Admin {
         let until = self.local.until(caller.deadline);
         caller
             .access
-            .check_topics(Operation::Delete, &self.names_to_check(caller, &request.topics).await?)?;
+            .check_topics(Operation::Delete, &self.names_to_check(caller, &request.topics, false).await?)?;
         self.controller.delete_set_aside(request, time_left(until)).await
     }
 
-    /// The names of all topics that these names or ids select.
+    /// The names of all topics that these names or ids select. A caller without limits gets those for ids only with
+    /// `needs_all`.
     ///
     /// Errors: `UNKNOWN_TOPIC` for an id that no broker has reported yet, whose rights cannot be checked.
     async fn names_to_check(
         &self,
         caller: &Caller,
         selected: &[String],
+        needs_all: bool,
     ) -> Result<BTreeSet<String>, ApiError> {
         let topics = selected.iter().filter(|text| *text != SET_ASIDE_ACCESS).cloned();
         let (ids, mut names): (BTreeSet<_>, BTreeSet<_>) =
             topics.partition(|text| text.parse::<TopicId>().is_ok());
-        if ids.is_empty() || matches!(caller.access, Access::Unlimited) {
+        if ids.is_empty() || (matches!(caller.access, Access::Unlimited) && !needs_all) {
             return Ok(names);
         }
         let listed = self.list_set_aside(caller, v1::ListSetAsideRequest {}).await?.data;

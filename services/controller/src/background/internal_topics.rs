@@ -541,6 +541,8 @@ mod tests {
             source_cluster: String::new(),
             scope: RestoreScope::Cluster { except: Vec::new(), with_access: true },
             with_groups: true,
+            without_schemas: false,
+            skips_lost_records: false,
             min_internal_replicas: 1,
             min_replicas: 1,
             max_replicas: 1,

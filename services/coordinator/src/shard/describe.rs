@@ -55,7 +55,7 @@ impl Shard {
                 ..Default::default()
             })
         });
-        let queues = self.listed_queues(&request.topic, now);
+        let queues = self.listed_queues(&request.topic, topics, now);
         let listed =
             listed.chain(queues.filter(|queue| request.wants(v1::GroupKind::Queue) && wanted(queue.state())));
         let reply =

@@ -228,7 +228,8 @@ impl Shard {
                 self.commit_transaction_offsets(id, request, rules, topics, now, out)
             }
             ShardCall::RestoreOffsets(request) if request.is_queue => {
-                self.restore_queue_offsets(id, &request, topics, now, out)
+                let message = "a broker of 0.11 cannot restore this queue; finish the upgrade";
+                out.replies.push((id, Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message))));
             }
             ShardCall::RestoreOffsets(request) if request.mirrored != 0 => {
                 self.mirror_offsets(id, request, topics, now, out)

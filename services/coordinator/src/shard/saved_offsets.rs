@@ -6,6 +6,7 @@ use super::{Shard, wire};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use thalweg_group_rules::classic::ClassicGroup;
+use thalweg_group_rules::records::GroupValue;
 use thalweg_group_rules::{Change, Committer, Group};
 use thalweg_metadata::{OffsetsWait, TopicImage};
 use thalweg_proto::internal::v1 as internal;
@@ -64,8 +65,39 @@ impl Shard {
         if restored.iter().any(|topic| topic.is_restoring()) && !members.is_empty() {
             self.remove_members(&group, &members, topics, now, out);
         }
+        if let Some(filter) = request.filter
+            && !changes.is_empty()
+        {
+            self.restore_filter(&group, filter, topics, now, out);
+        }
         self.apply(&group, changes, topics, now, out);
         self.respond(&group, call, Ok(Reply::CommitOffsets(v1::CommitOffsetsResponse { results })), out);
+    }
+
+    /// Sets the saved filter, unless the group reads other topics. Then its present filter applies to all of them.
+    fn restore_filter(
+        &mut self,
+        id: &GroupId,
+        filter: String,
+        topics: &dyn ImageTopics,
+        now: Now,
+        out: &mut Output,
+    ) {
+        let is_in_use = |name: &TopicName| topics.topic(name).is_some() && !topics.is_restoring(name);
+        let group = self.group(id);
+        if group.filter == filter
+            || group.offsets.keys().any(|(name, _)| is_in_use(name))
+            || self.subscribed_topics(id, topics).iter().any(is_in_use)
+        {
+            return;
+        }
+        self.remove_classic_members(id, topics, now, out);
+        let members = Vec::from_iter(self.group(id).members.keys().cloned());
+        if !members.is_empty() {
+            self.remove_members(id, &members, topics, now, out);
+        }
+        let value = GroupValue { filter, ..self.group(id).value() };
+        self.apply(id, vec![Change::Group(Some(value))], topics, now, out);
     }
 
     pub(super) fn check_restore(
@@ -77,14 +109,8 @@ impl Shard {
         if request.offsets.len() > self.config.max_commit {
             return Err(wire::invalid("offsets", format!("at most {}", self.config.max_commit)));
         }
-        // Older metadata may not say yet that the group waits.
-        if topics.image().version().get() < request.metadata_version {
-            let message = "the coordinator's metadata is older than the broker's";
-            return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message));
-        }
-        if !request.is_queue {
-            self.room_for_group(&group)?;
-        }
+        check_metadata(request.metadata_version, topics)?;
+        self.room_for_group(&group)?;
         Ok(group)
     }
 
@@ -138,6 +164,15 @@ impl Shard {
         let has_offset = committed.is_some_and(|offset| offset.is_of(topic.id));
         (wait == OffsetsWait::Restore || !has_offset).then_some(wait)
     }
+}
+
+/// Checks that the shard has the broker's metadata. Older metadata may not say yet that a topic is being restored.
+pub(super) fn check_metadata(version: u64, topics: &dyn ImageTopics) -> Result<(), Refusal> {
+    if topics.image().version().get() < version {
+        let message = "the coordinator's metadata is older than the broker's";
+        return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message));
+    }
+    Ok(())
 }
 
 /// Whether the group has passed its saved offset in a topic that a backup restores. The topic's id is new, so this

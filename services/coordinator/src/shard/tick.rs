@@ -173,7 +173,8 @@ impl Shard {
             }
             // Most changes concern leaders and ISRs, which do not matter to groups.
             let same_rights = image.authorizer().revision() == before.authorizer().revision();
-            if changes.removed.is_empty() && changed.is_empty() && same_rights {
+            let same_restore = image.backup().restore == before.backup().restore;
+            if changes.removed.is_empty() && changed.is_empty() && same_rights && same_restore {
                 return;
             }
             let removed = changes.removed.iter().map(|topic| &topic.name);

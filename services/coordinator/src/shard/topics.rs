@@ -147,6 +147,10 @@ impl TopicLookup for ClusterTopics {
         let topic = Resource::topic(topic.as_str());
         self.image.authorizer().decide(reader, Operation::Read, topic).is_allowed()
     }
+
+    fn is_restoring(&self, topic: &TopicName) -> bool {
+        self.image.topic(topic.as_str()).is_some_and(|topic| topic.is_restoring())
+    }
 }
 
 impl ImageTopics for ClusterTopics {

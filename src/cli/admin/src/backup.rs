@@ -6,7 +6,7 @@ mod verify;
 
 use serde_json::json;
 use thalweg_backup_format::{Store, StoreLocation, listing};
-use thalweg_cli_args::backups::{BackupArgs, BackupCommand, ListArgs, SelectionArgs};
+use thalweg_cli_args::backups::{BackupArgs, BackupCommand, CreateArgs, ListArgs, SelectionArgs};
 use thalweg_cli_common::connect::{connect, refused};
 use thalweg_cli_common::error::CliError;
 use thalweg_cli_common::global::{Global, OutputFormat};
@@ -21,17 +21,22 @@ pub use points::age_text;
 /// Runs a subcommand.
 pub async fn run(global: &Global, args: BackupArgs) -> Result<(), CliError> {
     match args.command {
-        BackupCommand::Create => create(global).await,
+        BackupCommand::Create(args) => create(global, args).await,
         BackupCommand::List(args) => list(global, args).await,
         BackupCommand::Verify(args) => verify::run(global, args).await,
         BackupCommand::Restore(args) => restore::run(global, args).await,
     }
 }
 
-async fn create(global: &Global) -> Result<(), CliError> {
+async fn create(global: &Global, args: CreateArgs) -> Result<(), CliError> {
     let admin = connect(global).await?.admin();
     let print_progress = |bytes| eprintln!("uploading: {}", points::size_text(bytes));
-    let response = admin.create_restore_point(print_progress).await.map_err(call_error)?;
+    let response = if args.accept_losses {
+        admin.accept_backup_losses(print_progress).await
+    } else {
+        admin.create_restore_point(print_progress).await
+    };
+    let response = response.map_err(call_error)?;
     let point = response.point.unwrap_or_default();
     match global.output {
         OutputFormat::Text => print_line(&format!(
@@ -117,7 +122,17 @@ fn hint(error: &ApiError) -> Option<&'static str> {
             "repeat its command with this --point to wait for it, or end it with: thalweg backup restore --cancel"
         }
         (_, "objects") => {
-            "bring the objects back, choose another point, or leave these parts out with --except or --without-groups"
+            "bring the objects back, choose another point, or restore the rest with --allow-partial"
+        }
+        (_, "allow_open") => {
+            "start the brokers with --access-control required, or restore it anyway with --allow-open"
+        }
+        (_, "with_access") => "pass --with-access and revoke them again afterwards, or pass --without-access",
+        (_, "disk_space") => {
+            "free some space, add brokers, or choose fewer replicas with --replication-factor"
+        }
+        (_, "without_groups") => {
+            "remove the cause, or restore without groups and queues with --without-groups"
         }
         (_, "without_schemas") => "restore the records anyway with --without-schemas",
         (_, "replication_factor") => {

@@ -19,13 +19,20 @@ pub struct BackupArgs {
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
     /// Take a restore point now, and wait until it is in the store
-    Create,
+    Create(CreateArgs),
     /// List the restore points, the newest first
     List(ListArgs),
     /// Download a restore point and check all its records
     Verify(VerifyArgs),
     /// Restore an empty cluster, or some topics, to a point in time
     Restore(RestoreArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct CreateArgs {
+    /// Give up the lost records that `thalweg backup list` names, so that the points with them can expire
+    #[arg(long, env = "THALWEG_ACCEPT_LOSSES", value_parser = FalseyValueParser::new())]
+    pub accept_losses: bool,
 }
 
 #[derive(Debug, Args)]
@@ -95,13 +102,21 @@ pub struct RestoreArgs {
     /// Number of replicas of each partition [default: as before, but at most the number of brokers]
     #[arg(long, env = "THALWEG_REPLICATION_FACTOR", value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     pub replication_factor: Option<i32>,
-    /// Accept a point that lacks the newest records of some partitions. Its transactions may be incomplete
+    /// Accept a point that lacks the newest records of some partitions, and leave out the records in lost or damaged
+    /// objects. Transactions may then be incomplete
     #[arg(long, env = "THALWEG_ALLOW_PARTIAL", value_parser = FalseyValueParser::new())]
     pub allow_partial: bool,
+    /// Restore the point of a cluster with access control, although this cluster does not require it
+    #[arg(long, env = "THALWEG_ALLOW_OPEN", value_parser = FalseyValueParser::new())]
+    pub allow_open: bool,
+    /// Bring back the point's users and tokens, also those that were revoked since. A point that has any needs this or
+    /// --without-access
+    #[arg(long, env = "THALWEG_WITH_ACCESS", value_parser = FalseyValueParser::new(), conflicts_with_all = ["topics", "without_access"])]
+    pub with_access: bool,
     /// Keep this cluster's users, tokens, ACLs, roles and quotas, instead of restoring those of the point
     #[arg(long, env = "THALWEG_WITHOUT_ACCESS", value_parser = FalseyValueParser::new(), conflicts_with = "topics")]
     pub without_access: bool,
-    /// Leave out group offsets and queues, for example because their objects are damaged
+    /// Leave out group offsets and queues
     #[arg(long, env = "THALWEG_WITHOUT_GROUPS", value_parser = FalseyValueParser::new())]
     pub without_groups: bool,
     /// Restore topics of another cluster without its schemas. The ids in the records may then name other schemas

@@ -87,11 +87,11 @@ async fn produce(global: &Global, args: ProduceArgs) -> Result<(), CliError> {
         printer.finish().await?;
     }
     let may_have_stored = sending.results.delivered() + sending.results.failed() > 0;
-    let written = sent.map_err(|error| match rerun.filter(|_| may_have_stored) {
-        Some(rerun) => {
+    let written = sent.map_err(|error| match rerun {
+        Some(rerun) if may_have_stored => {
             error.with_detail(format_args!("\nnote: {}", rerun.advice(thalweg_cli_common::time::now())))
         }
-        None => error,
+        _ => error,
     })?;
     if global.output == OutputFormat::Text && io::stderr().is_terminal() {
         eprintln!(

@@ -23,11 +23,28 @@ impl Admin {
     /// `on_progress` is told the uploaded bytes about once a second.
     pub async fn create_restore_point(
         &self,
+        on_progress: impl FnMut(u64),
+    ) -> Result<proto::CreateRestorePointResponse, ClientError> {
+        self.take_point(false, on_progress).await
+    }
+
+    /// Like [`create_restore_point`](Self::create_restore_point), but gives up the lost records that the newest point
+    /// names. The points that have them can then expire.
+    pub async fn accept_backup_losses(
+        &self,
+        on_progress: impl FnMut(u64),
+    ) -> Result<proto::CreateRestorePointResponse, ClientError> {
+        self.take_point(true, on_progress).await
+    }
+
+    async fn take_point(
+        &self,
+        accept_losses: bool,
         mut on_progress: impl FnMut(u64),
     ) -> Result<proto::CreateRestorePointResponse, ClientError> {
         let mut ticket = 0;
         loop {
-            let request = proto::CreateRestorePointRequest { ticket };
+            let request = proto::CreateRestorePointRequest { ticket, accept_losses };
             let call = |channel| async move { backups(channel).create_restore_point(request).await };
             let response = self.client.call(call).await?;
             if response.point.is_some() {

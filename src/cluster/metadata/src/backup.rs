@@ -5,7 +5,7 @@ use super::image::{MetadataImage, TopicImage};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use thalweg_types::access::AccessChange;
-use thalweg_types::{LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicName};
+use thalweg_types::{LeaderEpoch, MetadataVersion, Offset, PartitionId, Timestamp, TopicId, TopicName};
 
 /// The most topics that a restore can choose or leave out.
 pub const MAX_NAMED_TOPICS: usize = 1_000;
@@ -21,6 +21,9 @@ pub struct BackupState {
     pub restore: Option<Arc<Restore>>,
     /// The id of the cluster from whose point this whole cluster was restored.
     pub restored_from: Option<String>,
+    /// The version at which that restore has finished. Its logs do not continue those of earlier points.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_at: Option<MetadataVersion>,
 }
 
 impl BackupState {
@@ -68,6 +71,12 @@ pub struct RestoreSpec {
     pub scope: RestoreScope,
     /// Whether groups and queues are restored.
     pub with_groups: bool,
+    /// Whether chosen topics are restored without their schemas.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub without_schemas: bool,
+    /// Whether the records in lost and damaged objects are left out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_lost_records: bool,
     /// The least number of replicas of an internal topic.
     pub min_internal_replicas: i32,
     /// The least number of replicas of every topic.

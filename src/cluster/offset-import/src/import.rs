@@ -15,7 +15,7 @@ use thalweg_types::ErrorCode;
 pub struct GroupOffsets {
     /// The id of the group or queue.
     pub id: String,
-    /// Whether it is a queue.
+    /// Whether it is a queue. Only a mirror imports the offsets of queues.
     pub is_queue: bool,
     /// The offsets, with the names and ids that their topics have in this cluster.
     pub offsets: Vec<v1::OffsetToCommit>,
@@ -55,7 +55,6 @@ impl OffsetImporter {
             ImportRule::IfUnread if !self.is_unread(group).await? => return Ok(()),
             _ => {}
         }
-        let kind = if group.is_queue { v1::GroupKind::Queue } else { v1::GroupKind::Unspecified };
         let mut result = Ok(());
         for some in group.offsets.chunks(OFFSETS_PER_REQUEST) {
             let request = v1::CommitOffsetsRequest {
@@ -63,7 +62,7 @@ impl OffsetImporter {
                 offsets: some.to_vec(),
                 ..Default::default()
             };
-            let response = self.groups.commit_offsets(&caller(CHANGE_TIME), request, kind, rule).await?;
+            let response = self.groups.commit_offsets(&caller(CHANGE_TIME), request, rule).await?;
             result = result.and(first_refusal(response.results.into_iter().map(|result| result.error)));
         }
         result

@@ -29,7 +29,6 @@ pub trait GroupStore: Send + Sync {
         &'a self,
         caller: &'a Caller,
         request: v1::CommitOffsetsRequest,
-        kind: v1::GroupKind,
         rule: ImportRule,
     ) -> CallFuture<'a, v1::CommitOffsetsResponse>;
 

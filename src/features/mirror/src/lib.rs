@@ -120,6 +120,11 @@ impl Mirrors {
         })
     }
 
+    /// Waits until all unpromoted topics have the records that their sources have now.
+    pub fn catch_up(&self, until: Instant) -> CallFuture<'_, ()> {
+        Box::pin(follow::ends::catch_up(self, until))
+    }
+
     /// Serves another broker's GetMirrorStatus.
     pub fn mirror_status(
         &self,

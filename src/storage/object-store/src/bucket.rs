@@ -89,7 +89,10 @@ fn client(url: &Url, environment: &Environment) -> Result<Arc<dyn ObjectStore>, 
             let mut builder = <$Builder>::new()
                 .with_url(url.as_str())
                 .with_retry(transport::quick_retries())
-                .with_http_connector(Connector { private_cas });
+                .with_http_connector(Connector {
+                    private_cas,
+                    has_timeout: settings.get("timeout").is_some(),
+                });
             for (key, value) in settings.iter() {
                 builder = builder.with_config(key.parse()?, value);
             }

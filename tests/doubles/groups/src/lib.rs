@@ -99,7 +99,6 @@ impl GroupStore for MemoryGroups {
         &'a self,
         _: &'a Caller,
         request: v1::CommitOffsetsRequest,
-        _: v1::GroupKind,
         _: ImportRule,
     ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
         self.serve(&request.group_id, || {

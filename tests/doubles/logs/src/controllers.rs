@@ -18,6 +18,7 @@ use thalweg_metadata::shards::FIXED_SETTINGS;
 use thalweg_metadata::{Command, LeadershipId, Response, dry_run};
 use thalweg_partition::replicas::ReplicaManager;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::access::AccessChange;
 use thalweg_types::internal_topics::{DELAYED_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, is_reserved};
 use thalweg_types::limits::PRODUCER_ID_BLOCK;
 use thalweg_types::{BrokerId, Clock, ClusterId, Endpoint, MetadataVersion, Timestamp, TopicId, TopicName};
@@ -124,6 +125,12 @@ impl ControllerCalls for MemoryControllers {
     fn change_mirror(&self, command: MirrorCommand, _: Duration) -> CallFuture<'_, MetadataVersion> {
         let applied = self.try_apply(Command::Mirror(command)).map(|_| self.metadata.snapshot().version());
         Box::pin(std::future::ready(applied))
+    }
+
+    fn change_access(&self, changes: Vec<AccessChange>, _: Duration) -> CallFuture<'_, MetadataVersion> {
+        let applied =
+            self.try_apply(Command::ChangeAccess(changes)).map(|_| self.metadata.snapshot().version());
+        Box::pin(async { applied })
     }
 
     fn change_backup(&self, change: BackupChange, _: Duration) -> CallFuture<'_, MetadataVersion> {

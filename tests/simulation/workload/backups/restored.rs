@@ -20,6 +20,8 @@ pub struct Wanted {
     pub cluster_id: String,
     /// Its id.
     pub point: i64,
+    /// The topics to restore by their names, so that the features import their state. Empty: the whole cluster.
+    pub topics: Vec<String>,
 }
 
 /// Retries each step until it succeeds.
@@ -68,6 +70,7 @@ async fn restore(admin: &Admin, wanted: Wanted, replication_factor: i32) {
     let request = v1::RestoreBackupRequest {
         cluster_id: wanted.cluster_id,
         point_id: Some(wanted.point),
+        topics: wanted.topics,
         replication_factor: Some(replication_factor),
         ..Default::default()
     };

@@ -19,7 +19,7 @@ BACKUP_RESTORE_STATE_FINISHED: BackupRestoreState
 BACKUP_RESTORE_STATE_CANCELLED: BackupRestoreState
 
 class RestorePoint(_message.Message):
-    __slots__ = ("id", "cluster_id", "location", "time_ms", "is_complete", "is_own", "topic_count", "bytes", "missing", "missing_count", "gaps", "gap_count", "error")
+    __slots__ = ("id", "cluster_id", "location", "time_ms", "is_complete", "is_own", "topic_count", "bytes", "missing", "missing_count", "gaps", "gap_count", "error", "losses", "loss_count")
     ID_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     LOCATION_FIELD_NUMBER: _ClassVar[int]
@@ -33,6 +33,8 @@ class RestorePoint(_message.Message):
     GAPS_FIELD_NUMBER: _ClassVar[int]
     GAP_COUNT_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    LOSSES_FIELD_NUMBER: _ClassVar[int]
+    LOSS_COUNT_FIELD_NUMBER: _ClassVar[int]
     id: int
     cluster_id: str
     location: str
@@ -46,7 +48,23 @@ class RestorePoint(_message.Message):
     gaps: _containers.RepeatedCompositeFieldContainer[UnsavedRecords]
     gap_count: int
     error: str
-    def __init__(self, id: _Optional[int] = ..., cluster_id: _Optional[str] = ..., location: _Optional[str] = ..., time_ms: _Optional[int] = ..., is_complete: _Optional[bool] = ..., is_own: _Optional[bool] = ..., topic_count: _Optional[int] = ..., bytes: _Optional[int] = ..., missing: _Optional[_Iterable[_Union[MissingPart, _Mapping]]] = ..., missing_count: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[UnsavedRecords, _Mapping]]] = ..., gap_count: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
+    losses: _containers.RepeatedCompositeFieldContainer[LostRecords]
+    loss_count: int
+    def __init__(self, id: _Optional[int] = ..., cluster_id: _Optional[str] = ..., location: _Optional[str] = ..., time_ms: _Optional[int] = ..., is_complete: _Optional[bool] = ..., is_own: _Optional[bool] = ..., topic_count: _Optional[int] = ..., bytes: _Optional[int] = ..., missing: _Optional[_Iterable[_Union[MissingPart, _Mapping]]] = ..., missing_count: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[UnsavedRecords, _Mapping]]] = ..., gap_count: _Optional[int] = ..., error: _Optional[str] = ..., losses: _Optional[_Iterable[_Union[LostRecords, _Mapping]]] = ..., loss_count: _Optional[int] = ...) -> None: ...
+
+class LostRecords(_message.Message):
+    __slots__ = ("topic", "partition", "first_offset", "next_offset", "point_id")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    POINT_ID_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partition: int
+    first_offset: int
+    next_offset: int
+    point_id: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., point_id: _Optional[int] = ...) -> None: ...
 
 class MissingPart(_message.Message):
     __slots__ = ("name", "reason")
@@ -69,10 +87,12 @@ class UnsavedRecords(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ...) -> None: ...
 
 class CreateRestorePointRequest(_message.Message):
-    __slots__ = ("ticket",)
+    __slots__ = ("ticket", "accept_losses")
     TICKET_FIELD_NUMBER: _ClassVar[int]
+    ACCEPT_LOSSES_FIELD_NUMBER: _ClassVar[int]
     ticket: int
-    def __init__(self, ticket: _Optional[int] = ...) -> None: ...
+    accept_losses: bool
+    def __init__(self, ticket: _Optional[int] = ..., accept_losses: _Optional[bool] = ...) -> None: ...
 
 class CreateRestorePointResponse(_message.Message):
     __slots__ = ("point", "ticket", "uploaded_bytes", "pause_us")
@@ -107,7 +127,7 @@ class ListRestorePointsResponse(_message.Message):
     def __init__(self, points: _Optional[_Iterable[_Union[RestorePoint, _Mapping]]] = ..., total: _Optional[int] = ..., locations: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class RestoreBackupRequest(_message.Message):
-    __slots__ = ("topics", "new_names", "except_topics", "cluster_id", "point_id", "time_ms", "allow_partial", "replication_factor", "without_access", "without_schemas", "validate_only", "without_groups")
+    __slots__ = ("topics", "new_names", "except_topics", "cluster_id", "point_id", "time_ms", "allow_partial", "replication_factor", "without_access", "without_schemas", "validate_only", "without_groups", "with_access", "allow_open")
     class NewNamesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -127,6 +147,8 @@ class RestoreBackupRequest(_message.Message):
     WITHOUT_SCHEMAS_FIELD_NUMBER: _ClassVar[int]
     VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
     WITHOUT_GROUPS_FIELD_NUMBER: _ClassVar[int]
+    WITH_ACCESS_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_OPEN_FIELD_NUMBER: _ClassVar[int]
     topics: _containers.RepeatedScalarFieldContainer[str]
     new_names: _containers.ScalarMap[str, str]
     except_topics: _containers.RepeatedScalarFieldContainer[str]
@@ -139,7 +161,9 @@ class RestoreBackupRequest(_message.Message):
     without_schemas: bool
     validate_only: bool
     without_groups: bool
-    def __init__(self, topics: _Optional[_Iterable[str]] = ..., new_names: _Optional[_Mapping[str, str]] = ..., except_topics: _Optional[_Iterable[str]] = ..., cluster_id: _Optional[str] = ..., point_id: _Optional[int] = ..., time_ms: _Optional[int] = ..., allow_partial: _Optional[bool] = ..., replication_factor: _Optional[int] = ..., without_access: _Optional[bool] = ..., without_schemas: _Optional[bool] = ..., validate_only: _Optional[bool] = ..., without_groups: _Optional[bool] = ...) -> None: ...
+    with_access: bool
+    allow_open: bool
+    def __init__(self, topics: _Optional[_Iterable[str]] = ..., new_names: _Optional[_Mapping[str, str]] = ..., except_topics: _Optional[_Iterable[str]] = ..., cluster_id: _Optional[str] = ..., point_id: _Optional[int] = ..., time_ms: _Optional[int] = ..., allow_partial: _Optional[bool] = ..., replication_factor: _Optional[int] = ..., without_access: _Optional[bool] = ..., without_schemas: _Optional[bool] = ..., validate_only: _Optional[bool] = ..., without_groups: _Optional[bool] = ..., with_access: _Optional[bool] = ..., allow_open: _Optional[bool] = ...) -> None: ...
 
 class RestoreBackupResponse(_message.Message):
     __slots__ = ("restore_id", "point", "topics", "topic_count", "warnings", "is_joined")

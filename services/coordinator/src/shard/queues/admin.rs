@@ -3,8 +3,9 @@
 use super::{Context, QueueEntry, records_of, topic_name};
 use crate::shard::timers::Timer;
 use crate::shard::{CallId, ClientOfCall, ImageTopics, Now, Output, Rules, Shard, wire};
+use thalweg_metadata::OffsetsWait;
+use thalweg_proto::internal::v1::QueueReply;
 use thalweg_proto::internal::v1::group_reply::Reply;
-use thalweg_proto::internal::v1::{QueueReply, RestoreOffsets};
 use thalweg_proto::v1;
 use thalweg_queue_rules::{Queue, QueueValue, TenantSummary};
 use thalweg_types::feature_level::QUEUE_SELECTION_LEVEL;
@@ -118,9 +119,8 @@ impl Shard {
             })
         }));
         // The first partition of each topic for which the shard has had no room.
-        for (name, (topic, count)) in
-            queue.value().topics.keys().filter_map(|name| Some((name, cx.topics.topic(name)?)))
-        {
+        let names = queue.value().topics.keys().filter(|name| !cx.topics.is_restoring(name));
+        for (name, (topic, count)) in names.filter_map(|name| Some((name, cx.topics.topic(name)?))) {
             let is_left_out = |index: &i32| {
                 queue.name_of(TopicIdPartition { topic, partition: PartitionId(*index) }).is_none()
             };
@@ -158,17 +158,20 @@ impl Shard {
         Ok(QueueReply { description: Some(description), ..QueueReply::default() })
     }
 
-    /// The queues for a list of groups.
+    /// The queues for a list of groups. A queue counts for the restored copy of its topic too, so that retention
+    /// keeps its jobs there.
     pub(in crate::shard) fn listed_queues(
         &self,
         topic: &str,
+        topics: &dyn ImageTopics,
         now: Now,
     ) -> impl Iterator<Item = v1::ListedGroup> {
-        let of_topic = self
-            .queues
-            .all
-            .iter()
-            .filter(move |(_, entry)| topic.is_empty() || entry.queue.value().topics.contains_key(topic));
+        let id = topics.image().topic(topic).map(|topic| topic.id);
+        let of_topic = self.queues.all.iter().filter(move |(_, QueueEntry { queue, .. })| {
+            topic.is_empty()
+                || queue.value().topics.contains_key(topic)
+                || id.is_some_and(|id| queue.has_state_of(id))
+        });
         of_topic.map(move |(id, entry)| {
             let members = u32::try_from(entry.workers.count(now.mono)).unwrap_or(u32::MAX);
             let state = if members > 0 { v1::GroupState::Stable } else { v1::GroupState::Empty };
@@ -192,6 +195,9 @@ impl Shard {
         let (mut names, mut offsets) = (Vec::new(), Vec::new());
         for one in &request.offsets {
             let name = topic_name(&one.topic)?;
+            if cx.topics.is_restoring(&name) {
+                return Err(OffsetsWait::Restore.refusal());
+            }
             let topic = cx.topics.topic(&name).filter(|(_, count)| (0..*count).contains(&one.partition));
             let unknown = || {
                 Refusal::new(
@@ -218,49 +224,6 @@ impl Shard {
             offsets.iter().for_each(|(at, offset)| entry.queue.reset(*at, *offset, time));
             Ok(QueueReply::default())
         })
-    }
-
-    /// Lets a queue continue at its saved offsets in topics that are being restored, also if it has workers. It
-    /// ignores other topics, so a late or repeated call never moves it back.
-    pub(in crate::shard) fn restore_queue_offsets(
-        &mut self,
-        call: CallId,
-        request: &RestoreOffsets,
-        topics: &dyn ImageTopics,
-        now: Now,
-        out: &mut Output,
-    ) {
-        let id = match self.check_restore(request, topics) {
-            Ok(id) => id,
-            Err(refusal) => return out.replies.push((call, Err(refusal))),
-        };
-        let reset = |entry: &mut QueueEntry, time| {
-            for saved in &request.offsets {
-                let Some(topic) = topics.image().topic(&saved.topic).filter(|topic| topic.is_restoring())
-                else {
-                    continue;
-                };
-                let at = TopicIdPartition { topic: topic.id, partition: PartitionId(saved.partition) };
-                if !entry.queue.value().topics.contains_key(&topic.name) {
-                    return Err(Refusal::new(
-                        ErrorCode::PolicyViolation,
-                        "the queue does not read this topic",
-                    ));
-                }
-                if entry.queue.name_of(at).is_none() {
-                    return Err(Refusal::new(
-                        ErrorCode::CoordinatorNotAvailable,
-                        "the queue has not opened the topic",
-                    ));
-                }
-                entry.queue.reset(at, saved.offset.max(0), time);
-                entry.must_write = true;
-            }
-            Ok(Reply::CommitOffsets(v1::CommitOffsetsResponse::default()))
-        };
-        let reply = self.with_queue(&mut Context { id: &id, topics, now, out }, reset);
-        let unknown = || Err(Refusal::new(ErrorCode::PolicyViolation, "this cluster has no such queue"));
-        self.respond_for_queue(&id, call, reply.unwrap_or_else(unknown), out);
     }
 
     /// Lets a queue forget topics.
@@ -391,11 +354,12 @@ fn largest_tenants(queue: &Queue) -> Vec<v1::QueueTenant> {
     queue.largest_tenants(MAX_DESCRIBED_TENANTS).into_iter().filter_map(described).collect()
 }
 
-/// Whether a mirror or a restore decides what a topic has, and where its queues are.
+/// Whether a mirror decides what a topic has, and where its queues are.
 fn follows_another_log(id: TopicId, topics: &dyn ImageTopics) -> bool {
-    topics.image().topic_by_id(id).is_some_and(|topic| {
-        topic.is_restoring() || topic.unpromoted_mirror().is_some() || topic.config.replaced_by.is_some()
-    })
+    topics
+        .image()
+        .topic_by_id(id)
+        .is_some_and(|topic| topic.unpromoted_mirror().is_some() || topic.config.replaced_by.is_some())
 }
 
 /// Checks that these partitions have no dead records that only the queue knows, each from an offset on.
@@ -418,8 +382,8 @@ fn check_no_dead_records(
         )
     } else if of_absent_topics > 0 {
         format!(
-            "the queue would forget dead records of a topic that was deleted or set aside ({of_absent_topics}); \
-             they can be listed and retried only if the topic comes back; give them up with \
+            "the queue would forget dead records of a topic that was deleted or set aside, or of a restored copy \
+             ({of_absent_topics}); they can be listed and retried only if the queue reads that topic; give them up with \
              `thalweg queue discard QUEUE --all`"
         )
     } else {

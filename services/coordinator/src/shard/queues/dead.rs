@@ -141,7 +141,7 @@ impl Shard {
             let mut reply = LettersReply::default();
             for dead_letter in &request.letters {
                 reply.push_states(claim(&mut entry.queue, at, dead_letter, image));
-                let record = record_of(dead_letter, image);
+                let record = record_of(&entry.queue, dead_letter, image);
                 reply.pass_ids.push(record.map_or(0, |record| entry.queue.pass_id(record.at)));
             }
             Ok(QueueReply { dead: Some(interrupted), ..reply_with(reply) })
@@ -176,7 +176,7 @@ fn claimed_records(
     image: &MetadataImage,
 ) -> v1::ListDeadRecordsResponse {
     let mut claimed = v1::ListDeadRecordsResponse::default();
-    for record in dead_letters.iter().filter_map(|dead_letter| record_of(dead_letter, image)) {
+    for record in dead_letters.iter().filter_map(|dead_letter| record_of(queue, dead_letter, image)) {
         if queue.is_claimed(record) {
             claimed.ranges.push(v1::DeadRecords {
                 topic: queue.name_of(record.at).map(ToString::to_string).unwrap_or_default(),
@@ -197,7 +197,13 @@ fn claim(
     dead_letter: &DeadLetter,
     image: &MetadataImage,
 ) -> LetterState {
-    if queue.is_handled(Place { at, offset: dead_letter.letter_offset }) {
+    let record = record_of(queue, dead_letter, image);
+    // A restore has undone the redrive of such a record.
+    let is_dead_again = record.is_some_and(|record| {
+        let named = dead_letter.source.as_ref().and_then(topic_id);
+        named.is_some_and(|named| named != record.at.topic) && queue.fate(record) == Fate::Dead
+    });
+    if queue.is_handled(Place { at, offset: dead_letter.letter_offset }) && !is_dead_again {
         return LetterState::Handled;
     }
     if dead_letter
@@ -207,7 +213,7 @@ fn claim(
     {
         return LetterState::Foreign;
     }
-    let Some(record) = record_of(dead_letter, image) else { return LetterState::Unspecified };
+    let Some(record) = record else { return LetterState::Unspecified };
     let fate = queue.fate(record);
     if fate == Fate::Dead && !dead_letter.is_incomplete {
         queue.claim(record);
@@ -230,16 +236,19 @@ fn finish(
     let at = dead_letter_partition(finished.partition.as_ref())?;
     let start = queue.pass_dead_letters(at, finished.handled_offset..finished.handled_end_offset);
     for dead_letter in &finished.written {
-        queue.redriven(Place { at, offset: dead_letter.letter_offset }, record_of(dead_letter, image), time);
+        let record = record_of(queue, dead_letter, image);
+        queue.redriven(Place { at, offset: dead_letter.letter_offset }, record, time);
     }
-    for record in finished.refused.iter().filter_map(|dead_letter| record_of(dead_letter, image)) {
-        queue.unclaim(record);
+    for dead_letter in &finished.refused {
+        if let Some(record) = record_of(queue, dead_letter, image) {
+            queue.unclaim(record);
+        }
     }
     Ok(start)
 }
 
 /// The record that a dead letter names. A dead letter without a topic id means the topic that has the name now.
-fn record_of(dead_letter: &DeadLetter, image: &MetadataImage) -> Option<Place> {
+fn record_of(queue: &Queue, dead_letter: &DeadLetter, image: &MetadataImage) -> Option<Place> {
     let source = dead_letter.source.as_ref()?;
     let named = image.topic(&source.topic).map(|topic| topic.id);
     let topic = topic_id(source).or(named)?;
@@ -248,7 +257,8 @@ fn record_of(dead_letter: &DeadLetter, image: &MetadataImage) -> Option<Place> {
         return None;
     }
     let at = TopicIdPartition { topic, partition: PartitionId(source.partition) };
-    Some(Place { at, offset: dead_letter.offset? })
+    let record = Place { at, offset: dead_letter.offset? };
+    Some(named.and_then(|named| queue.restored_record(record, named)).unwrap_or(record))
 }
 
 fn topic_id(partition: &QueuedPartition) -> Option<TopicId> {

@@ -9,6 +9,7 @@ mod admin;
 mod budget;
 mod clock;
 mod dead;
+mod import;
 mod scan_turns;
 mod settle;
 #[cfg(test)]
@@ -283,6 +284,7 @@ impl Shard {
             Some(Step::FinishLetters(request)) => self.finish_dead_letters(&request, cx),
             Some(Step::NeededOffsets(topic_id)) => self.needed_offsets(&topic_id, cx),
             Some(Step::Reset(request)) => self.reset_queue(&request, &client, cx),
+            Some(Step::Import(request)) => self.import_queue(&request, &client, cx),
             None => Err(Refusal::new(
                 ErrorCode::Unsupported,
                 "the step is not known; the coordinator may be older than the broker",
@@ -357,7 +359,8 @@ impl Shard {
             can_keep_deleted(partitions, MAX_PARTITIONS) && can_keep_deleted(budget.used(), budget.limit());
         let may_return =
             |topic| topics.image().was_recovered() || topics.image().deleted_topic(topic).is_some();
-        let is_kept = |topic: TopicId| has_room && may_return(topic);
+        // A topic that exists is being restored, or is a restored copy.
+        let is_kept = |topic: TopicId| topics.name(topic).is_some() || (has_room && may_return(topic));
         let checks = self.with_queue(&mut Context { id, topics, now, out }, |entry, time| {
             entry.check_at = None;
             entry.workers.expire(now.mono);

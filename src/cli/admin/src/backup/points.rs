@@ -75,8 +75,23 @@ fn missing_lines(point: &RestorePoint) -> Vec<String> {
     with_rest(lines.collect(), point.missing_count)
 }
 
-/// One line for each range of records that no point has.
+/// One line for each range of records that was gone before the point.
 pub fn gap_lines(point: &RestorePoint) -> Vec<String> {
+    [unsaved_lines(point), loss_lines(point)].concat()
+}
+
+fn loss_lines(point: &RestorePoint) -> Vec<String> {
+    let lines = point.losses.iter().map(|loss| {
+        let last = loss.next_offset - 1;
+        format!(
+            "{}-{}, offsets {} to {last}: the log has lost them, and point {} has them",
+            loss.topic, loss.partition, loss.first_offset, loss.point_id
+        )
+    });
+    with_rest(lines.collect(), point.loss_count)
+}
+
+fn unsaved_lines(point: &RestorePoint) -> Vec<String> {
     let lines = point.gaps.iter().map(|gap| {
         let last = gap.next_offset - 1;
         format!(
@@ -114,6 +129,15 @@ pub fn json(point: &RestorePoint) -> Value {
             "next_offset": gap.next_offset,
         })
     });
+    let losses = point.losses.iter().map(|loss| {
+        json!({
+            "topic": loss.topic,
+            "partition": loss.partition,
+            "first_offset": loss.first_offset,
+            "next_offset": loss.next_offset,
+            "point": loss.point_id,
+        })
+    });
     json!({
         "id": point.id,
         "cluster_id": point.cluster_id,
@@ -127,6 +151,8 @@ pub fn json(point: &RestorePoint) -> Value {
         "missing_count": point.missing_count,
         "gaps": Value::from_iter(gaps),
         "gap_count": point.gap_count,
+        "losses": Value::from_iter(losses),
+        "loss_count": point.loss_count,
         "error": (!point.error.is_empty()).then_some(&point.error),
     })
 }

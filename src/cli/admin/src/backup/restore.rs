@@ -51,11 +51,8 @@ pub async fn run(global: &Global, args: RestoreArgs) -> Result<(), CliError> {
         OutputFormat::Text => print_line("the restore has finished")?,
         OutputFormat::Json => print_json(&plan_json(&plan, args.dry_run, &left_out))?,
     }
-    if left_out.is_empty() {
-        return Ok(());
-    }
-    let error = CliError::failed(format_args!("the records are restored, but:\n  {}", left_out.join("\n  ")));
-    Err(error.with_hint("set the offsets with `thalweg queue reset` or `thalweg group reset-offsets`"))
+    left_out.iter().for_each(|text| eprintln!("warning: left out: {text}"));
+    Ok(())
 }
 
 fn request(args: &RestoreArgs) -> Result<proto::RestoreBackupRequest, CliError> {
@@ -67,6 +64,8 @@ fn request(args: &RestoreArgs) -> Result<proto::RestoreBackupRequest, CliError> 
         allow_partial: args.allow_partial,
         replication_factor: args.replication_factor,
         without_access: args.without_access,
+        with_access: args.with_access,
+        allow_open: args.allow_open,
         without_schemas: args.without_schemas,
         without_groups: args.without_groups,
         validate_only: args.dry_run,
@@ -128,8 +127,7 @@ async fn wait(admin: &Admin, plan: &proto::RestoreBackupResponse) -> Result<Vec<
             let failures = lasting.join("\n  ");
             return Err(CliError::failed(format_args!("the restore cannot continue:\n  {failures}")).with_hint(
                 "clients cannot use its topics, and the brokers retry. Remove the cause and repeat the command, or end the \
-                 restore with --cancel. Then choose an earlier point, or leave out the damaged part with --except or \
-                 --without-groups",
+                 restore with --cancel. Then choose an earlier point, or leave out the damaged records with --allow-partial",
             ));
         }
         if printed_at.elapsed() >= PROGRESS_INTERVAL {

@@ -14,6 +14,8 @@ use thalweg_cli_common::output::{print_json, print_line, print_lines};
 use thalweg_cli_common::time::now;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+/// How many of the newest points are searched for the cluster's own. A copy of the cluster can have taken the others.
+const SEARCHED_POINTS: u32 = 20;
 
 /// Checks a point. Fails if it is partial, or if any of its records cannot be read.
 pub async fn run(global: &Global, args: VerifyArgs) -> Result<(), CliError> {
@@ -77,12 +79,14 @@ async fn ask_cluster(
     let connected = connect(global).await;
     let admin =
         connected.map_err(|error| error.with_hint("without a cluster, name the store with --from"))?.admin();
-    let mut request = list_request(&args.selection, 1);
+    let mut request = list_request(&args.selection, SEARCHED_POINTS);
     if selector.cluster_id.is_none() && selector.point.is_none() {
         request.cluster_id = admin.describe_cluster().await.map_err(call_error)?.cluster_id;
     }
     let listed = admin.list_restore_points(&request).await.map_err(call_error)?;
-    if let Some(newest) = listed.points.first().filter(|newest| newest.is_own && selector.point.is_none()) {
+    if selector.point.is_none()
+        && let Some(newest) = listed.points.iter().find(|point| point.is_own)
+    {
         selector.cluster_id = Some(newest.cluster_id.clone());
         selector.point = Some(PointId(newest.id));
     }

@@ -92,7 +92,7 @@ impl Printer {
             self.warn_of_left_out(chunk, record.offset, verdict);
             return Ok(self.next());
         }
-        let decoded = decoded.filter(|_| self.prints_decoded);
+        let decoded = if self.prints_decoded { decoded } else { None };
         self.write(&chunk.topic, chunk.partition.get(), record, decoded).map_err(CliError::output)?;
         self.printed += 1;
         if let Some(left) = &mut self.left {
@@ -153,7 +153,8 @@ impl Printer {
             let (begun, mut gathered) = (Instant::now(), self.out.buffer().len());
             let decodes = self.prints_decoded || self.filter_needs_decoding(chunk, scratch);
             let admin = decodes.then(|| self.admin.clone());
-            let (mut records, mut ahead) = (chunk.records(scratch), Vec::new());
+            let mut records = chunk.records(scratch);
+            let mut ahead = Vec::new();
             let mut decoder =
                 admin.as_ref().map(|admin| Decoder::new(admin, self.iso_times, chunk.records(&mut ahead)));
             while let Some(record) = records.next_record() {

@@ -327,7 +327,8 @@ impl Relay {
                 return notice;
             }
             if let Some((from, filtering)) = &mut self.filtering {
-                let (from, data) = (*from, filtering.await);
+                let from = *from;
+                let data = filtering.await;
                 self.filtering = None;
                 if let Some(data) = self.deliver(from, data) {
                     return data;
@@ -418,7 +419,7 @@ impl Relay {
 
     /// How many records a leader may send. With a filter, nobody knows how many of them the client will get.
     fn records_for_leaders(&self) -> Option<i64> {
-        self.credit.records().filter(|_| self.filter.is_none())
+        if self.filter.is_some() { None } else { self.credit.records() }
     }
 
     fn grant_all(&mut self) {

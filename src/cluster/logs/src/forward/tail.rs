@@ -83,7 +83,7 @@ pub async fn tail(
     let mut relay = plain_relay(Arc::clone(&logs), request.isolation_level, Skips::Always);
     relay.set_filter(filter.clone());
     relay.assign(assigned);
-    let only_key = filter.as_ref().and_then(ReaderFilter::only_key).filter(|_| !request.until_end);
+    let only_key = if request.until_end { None } else { filter.as_ref().and_then(ReaderFilter::only_key) };
     let shared = only_key.map(|key| {
         let name = (request.topic.as_str(), topic.id);
         KeyReader::new(&logs, name, request.isolation_level, key, caller.access.clone())

@@ -6,6 +6,7 @@ use std::time::Duration;
 use thalweg_metadata::backup::BackupChange;
 use thalweg_metadata::mirror::MirrorCommand;
 use thalweg_proto::v1;
+use thalweg_types::access::AccessChange;
 use thalweg_types::{BrokerId, MetadataVersion};
 
 /// A broker's calls to the controllers. `within` is the timeout of a call.
@@ -31,6 +32,9 @@ pub trait ControllerCalls: Send + Sync {
 
     /// Notes a restore point, or takes a step of a restore. Returns a metadata version that has the change.
     fn change_backup(&self, change: BackupChange, within: Duration) -> CallFuture<'_, MetadataVersion>;
+
+    /// Changes the access data. Returns a metadata version that has the changes.
+    fn change_access(&self, changes: Vec<AccessChange>, within: Duration) -> CallFuture<'_, MetadataVersion>;
 
     /// Changes a mirror or its topics. Returns a metadata version that has the change.
     fn change_mirror(&self, command: MirrorCommand, within: Duration) -> CallFuture<'_, MetadataVersion>;

@@ -3,6 +3,7 @@
 mod authorizer;
 #[cfg(test)]
 mod authorizer_tests;
+mod copy;
 mod image;
 mod logins;
 mod reach;

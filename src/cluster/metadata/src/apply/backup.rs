@@ -123,6 +123,7 @@ fn take_step(image: &mut MetadataImage, id: u64, step: &RestoreStep) -> Result<(
             finish(image, *leader_epochs)?;
             if matches!(restore.spec.scope, RestoreScope::Cluster { .. }) {
                 image.backup.restored_from = Some(restore.spec.source_cluster.clone());
+                image.backup.restored_at = Some(image.version);
             }
             let warnings = warnings.iter().take(MAX_RESTORE_WARNINGS).cloned().collect();
             restore.end = Some(RestoreEnd::Finished(warnings));

@@ -16,6 +16,8 @@ fn begin(id: u64) -> Command {
         source_cluster: "old".to_owned(),
         scope: RestoreScope::Cluster { except: Vec::new(), with_access: true },
         with_groups: true,
+        without_schemas: false,
+        skips_lost_records: false,
         min_internal_replicas: 1,
         min_replicas: 1,
         max_replicas: 2,

@@ -1,46 +1,13 @@
-//! Reads the records of saved internal topics, and prepares batches for a restored log.
+//! Changes batches on their way into a point, and out of it.
 
-use crate::{ExtentError, SavedPartition, Series};
 use bytes::Bytes;
-use futures_util::TryStreamExt;
 use thalweg_types::batch::{BatchError, BatchIter, HEADER_LEN, crc_of};
-use thalweg_types::shard::RecordError;
 use thalweg_types::{Offset, ProducerId};
 
-/// The largest size of an internal topic's batch after decompression.
-const MAX_INFLATED_BYTES: usize = 64 << 20;
-/// How many extents of an internal partition are downloaded at the same time.
-const PARALLEL_READS: usize = 4;
+/// The largest size of a batch after decompression. No broker accepts as much.
+pub const MAX_INFLATED_BYTES: usize = 1 << 30;
 /// No producer gets an id from this one on.
 const COPIED_PRODUCER_IDS: i64 = ProducerId::OWNED.end;
-
-/// Passes the key and the value of each record to `replay`, in order. Skips records of unknown kinds.
-pub(crate) async fn replay(
-    series: &Series,
-    partition: &SavedPartition,
-    mut replay: impl FnMut(&[u8], Option<&[u8]>) -> Result<(), RecordError>,
-) -> Result<(), ExtentError> {
-    let mut reads = series.read_all(partition.extents.clone(), PARALLEL_READS);
-    let mut scratch = Vec::new();
-    while let Some((extent, bytes)) = reads.try_next().await? {
-        let damaged = |_: BatchError| series.damaged(&extent);
-        for batch in BatchIter::new(&bytes) {
-            let batch = batch.map_err(damaged)?;
-            if batch.header.attributes.is_control() {
-                continue;
-            }
-            for record in batch.records(&mut scratch, MAX_INFLATED_BYTES).map_err(damaged)? {
-                let record = record.map_err(damaged)?;
-                let Some(key) = record.key else { continue };
-                if let Err(RecordError::Malformed(_)) = replay(key, record.value) {
-                    return Err(series.damaged(&extent));
-                }
-            }
-            tokio::task::consume_budget().await;
-        }
-    }
-    Ok(())
-}
 
 /// The batches from the first one that ends after `offset`.
 pub fn from_offset(batches: &Bytes, offset: Offset) -> Bytes {
@@ -48,14 +15,26 @@ pub fn from_offset(batches: &Bytes, offset: Offset) -> Bytes {
     batches.slice(earlier.map(|batch| batch.bytes.len()).sum::<usize>()..)
 }
 
-/// The same batches with producer ids that no producer has. Equal ids stay equal.
+/// The batches without any record below `start`, in pieces.
+pub fn cut_before(batches: &Bytes, start: Offset) -> Result<Vec<Bytes>, BatchError> {
+    let rest = from_offset(batches, start);
+    let Some(first) =
+        BatchIter::new(&rest).next().transpose()?.filter(|first| first.header.base_offset < start)
+    else {
+        return Ok(vec![rest.clone()]);
+    };
+    Ok(vec![first.starting_at(start, MAX_INFLATED_BYTES)?, rest.slice(first.bytes.len()..)])
+}
+
+/// The same batches with producer ids that no producer has. Equal ids stay equal. Deliveries of delayed records
+/// keep theirs, so that the log recognises one that is repeated after the restore.
 pub fn with_other_producers(batches: &[u8]) -> Result<Bytes, BatchError> {
     let mut changed = Vec::with_capacity(batches.len());
     for batch in BatchIter::new(batches) {
         let batch = batch?;
         let mut header = batch.header;
         let body = &batch.bytes[HEADER_LEN..];
-        if header.producer_id.is_some() {
+        if header.producer_id.is_some() && !header.producer_id.is_for_deliveries() {
             batch.verify()?;
             header.producer_id = shifted(header.producer_id, COPIED_PRODUCER_IDS);
             header.crc = crc_of(&header.encode(), body);

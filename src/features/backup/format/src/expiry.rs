@@ -2,6 +2,7 @@
 
 use crate::{ObjectId, PointId, PointKey, Series};
 use std::collections::BTreeSet;
+use thalweg_metadata::MetadataImage;
 use thalweg_object_store::TierError;
 use thalweg_types::Timestamp;
 use thalweg_types::planted::{Bug, planted};
@@ -17,19 +18,118 @@ pub fn expired(points: &[PointKey], cutoff: Timestamp) -> Vec<PointKey> {
     earlier.iter().filter(|point| point.time < cutoff && Some(*point) != covering).copied().collect()
 }
 
-/// Deletes what has expired before `cutoff`. A point that the store refuses to delete keeps its objects.
-pub async fn expire(series: &Series, cutoff: Timestamp) -> Result<(), TierError> {
-    let store = &*series.store.objects;
-    let mut points = series.points().await?;
-    let expired = expired(&points, cutoff);
-    let mut deleted = Ok(());
-    if !expired.is_empty() {
-        let keys = expired.iter().take(MAX_DELETED_POINTS).map(|key| series.point_path(*key));
-        deleted = thalweg_object_store::delete(store, keys.collect()).await;
-        points = series.points().await?;
+/// One round of expiry by a cluster that has just taken a point.
+#[derive(Debug)]
+pub struct Expiry<'a> {
+    /// The series of that point.
+    pub current: &'a Series,
+    /// The cluster's metadata.
+    pub image: &'a MetadataImage,
+    /// The present time.
+    pub now: Timestamp,
+    /// The retention of the new point. A point with a longer one keeps that.
+    pub retention_ms: i64,
+    /// The points that stay, because only they have records that a log has lost.
+    pub kept: BTreeSet<PointId>,
+}
+
+impl Expiry<'_> {
+    /// Deletes the cluster's expired points in all its series, but none of a copy of the cluster. A point that the
+    /// store refuses to delete keeps its objects.
+    pub async fn run(&self) -> Result<(), TierError> {
+        let current_points = self.current.points().await?;
+        let mut result = self.expire(self.current, &current_points, &[], false).await;
+        for series in self.current.store.series(Some(&self.current.cluster_id)).await? {
+            if !series.is_same(self.current) {
+                result = result.and(self.expire_earlier(&series, &current_points).await);
+            }
+        }
+        result
     }
+
+    async fn expire_earlier(&self, series: &Series, current_points: &[PointKey]) -> Result<(), TierError> {
+        let Some((last, point)) = series.newest_readable().await? else { return Ok(()) };
+        let is_predecessor = point.is_before_recovery_of(self.image) && last.id < self.current.first;
+        // If a copy of the cluster has continued the series, only the copy's points replace the earlier ones.
+        let has_ended = is_predecessor || point.is_in_history_of(self.image);
+        let successors =
+            Vec::from_iter(current_points.iter().filter(|key| has_ended && key.id > last.id).copied());
+        self.expire(series, &series.points().await?, &successors, is_predecessor).await
+    }
+
+    /// `successors` are the later points of another series that continue these.
+    async fn expire(
+        &self,
+        series: &Series,
+        points: &[PointKey],
+        successors: &[PointKey],
+        is_predecessor: bool,
+    ) -> Result<(), TierError> {
+        let store = &*series.store.objects;
+        let due = self.due(series, points, successors, is_predecessor).await?;
+        if !due.is_empty() && due.len() == points.len() {
+            // Nobody looks into a series without points, so its objects go first.
+            let objects = series.object_sizes().await?.into_keys().map(|object| series.object_path(object));
+            thalweg_object_store::delete(store, objects.collect()).await?;
+        }
+        let mut deleted = Ok(());
+        if !due.is_empty() {
+            deleted =
+                thalweg_object_store::delete(store, due.iter().map(|key| series.point_path(*key)).collect())
+                    .await;
+        }
+        deleted.and(delete_unused_objects(series, self.cutoff(self.retention_ms)).await)
+    }
+
+    /// The points to delete, the oldest first.
+    async fn due(
+        &self,
+        series: &Series,
+        points: &[PointKey],
+        successors: &[PointKey],
+        is_predecessor: bool,
+    ) -> Result<Vec<PointKey>, TierError> {
+        let all = [points, successors].concat();
+        let mut candidates = expired(&all, self.cutoff(self.retention_ms));
+        candidates.retain(|key| !successors.contains(key) && !self.kept.contains(&key.id));
+        let is_current = series.is_same(self.current);
+        let mut due = Vec::new();
+        for key in candidates.into_iter().take(MAX_DELETED_POINTS) {
+            let point = match series.load(key).await {
+                Ok(point) => point,
+                Err(error) if error.is_loss() => {
+                    due.extend((is_current || !successors.is_empty()).then_some(key));
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
+            if !is_predecessor && !point.is_in_history_of(self.image) {
+                // A copy of the cluster has taken it. It has taken all later ones too, unless it has left the series.
+                if is_current {
+                    continue;
+                }
+                break;
+            }
+            if point.retention_ms > self.retention_ms
+                && !expired(&all, self.cutoff(point.retention_ms)).contains(&key)
+            {
+                break;
+            }
+            due.push(key);
+        }
+        Ok(due)
+    }
+
+    fn cutoff(&self, retention_ms: i64) -> Timestamp {
+        self.now.saturating_add_millis(retention_ms.saturating_neg())
+    }
+}
+
+/// Deletes the objects from before `cutoff` that no point of the series needs.
+async fn delete_unused_objects(series: &Series, cutoff: Timestamp) -> Result<(), TierError> {
+    let points = series.points().await?;
     // The objects of a later id may belong to a point that is still being uploaded.
-    let Some(newest) = points.last() else { return deleted };
+    let Some(newest) = points.last() else { return Ok(()) };
     let first_kept = newest.id.min(PointId(cutoff.as_millis()));
     let mut unused = BTreeSet::from_iter(series.object_sizes().await?.into_keys());
     let ids = BTreeSet::from_iter(points.iter().map(|point| point.id));
@@ -38,10 +138,10 @@ pub async fn expire(series: &Series, cutoff: Timestamp) -> Result<(), TierError>
         remove_inherited(series, &points, &mut unused).await?;
     }
     if unused.is_empty() {
-        return deleted;
+        return Ok(());
     }
     let keys = unused.into_iter().map(|object| series.object_path(object));
-    deleted.and(thalweg_object_store::delete(store, keys.collect()).await)
+    thalweg_object_store::delete(&*series.store.objects, keys.collect()).await
 }
 
 /// Removes the objects that `points` have from deleted points. A point uses only its own objects and those that

@@ -1,11 +1,16 @@
 //! Decides which extents of a partition a new point keeps, and what its leader must upload.
 
-use crate::{Extent, LastBatch, MAX_SHARED_BYTES, SavedPartition};
+use crate::{
+    Committed, Content, Extent, LastBatch, MAX_SHARED_BYTES, Merged, Point, PointId, SavedPartition,
+};
 use serde::{Deserialize, Serialize};
+use std::ops::RangeInclusive;
 use thalweg_types::{LeaderEpoch, Offset};
 
-/// A compacted log is uploaded again when its extents have twice its size, and this much more.
-const COMPACTION_SLACK_BYTES: u64 = 1 << 20;
+/// About the most extents that the points between two merges add to a point's own object.
+const UNMERGED_EXTENTS: usize = 1_000_000;
+/// The least and the most points from one merge to the next.
+const POINTS_PER_MERGE: RangeInclusive<usize> = 16..=256;
 
 /// A partition's log at the moment of a point, as its leader reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +27,12 @@ pub struct LogState {
     pub compacted_bytes: Option<u64>,
     /// Whether any record has had a message id.
     pub has_message_ids: bool,
+    /// The offset up to which the leader has compacted it.
+    #[serde(default)]
+    pub cleaned_end: Option<Offset>,
+    /// Its last committed record, if that is on the leader's disk.
+    #[serde(default)]
+    pub committed: Option<Committed>,
 }
 
 /// What a leader must upload of a partition.
@@ -31,6 +42,9 @@ pub struct Wanted {
     pub after: Option<LastBatch>,
     /// Whether to upload the message ids of the deleted records too.
     pub deleted_ids: bool,
+    /// A record that the log has had. The leader tells whether it still has it.
+    #[serde(default)]
+    pub committed: Option<Committed>,
 }
 
 /// What a leader has uploaded of a partition.
@@ -42,6 +56,12 @@ pub struct Uploaded {
     pub extents: Vec<Extent>,
     /// The message ids of the deleted records, if they were asked for.
     pub id_extents: Vec<Extent>,
+    /// The offset from which the log has lost its records, if it lacks [`Wanted::committed`].
+    #[serde(default)]
+    pub lost_from: Option<Offset>,
+    /// The topics of the uploaded records, if the log stores the records of other topics.
+    #[serde(default)]
+    pub content: Option<Content>,
 }
 
 /// The part of a partition that the store has already.
@@ -51,18 +71,36 @@ pub struct Increment {
     kept: Vec<Extent>,
     /// `None` if the message ids of the deleted records must be uploaded.
     kept_ids: Option<Vec<Extent>>,
+    /// The fields of the partition that has the kept extents.
+    kept_cleaned_end: Option<Offset>,
+    kept_content: Option<Content>,
+}
+
+/// The [`Point::merged`] of the point `id` after this parent. All partitions merge their small extents in the same
+/// point, so that they leave their shared objects together.
+pub fn next_merge(parent: &Point, id: PointId) -> Merged {
+    let partitions: usize = parent.topics.iter().map(|topic| topic.partitions.len()).sum();
+    let interval =
+        (UNMERGED_EXTENTS / partitions.max(1)).clamp(*POINTS_PER_MERGE.start(), *POINTS_PER_MERGE.end());
+    match parent.merged.points_since + 1 {
+        points_since if points_since < interval => Merged { points_since, ..parent.merged },
+        _ => Merged { at: id, points_since: 0 },
+    }
 }
 
 impl Increment {
-    /// Compares a log with what was saved of it before.
-    pub fn plan(before: Option<&SavedPartition>, log: LogState) -> Increment {
+    /// Compares a log with what was saved of it before. With `merge_after`, the small extents of later points are
+    /// uploaded again as one.
+    pub fn plan(before: Option<&SavedPartition>, log: LogState, merge_after: Option<PointId>) -> Increment {
         let extents = before.map_or(&[][..], |before| &before.extents);
         let mut kept = Vec::from_iter(extents.iter().filter(|extent| extent.last.end > log.start).cloned());
-        if !may_continue(&kept, &log) {
+        let kept_cleaned_end = before.and_then(|before| before.cleaned_end);
+        // The saved records may have values that compaction has removed since.
+        if !may_continue(&kept, &log) || log.cleaned_end > kept_cleaned_end {
             kept.clear();
         }
-        if kept.last().is_some_and(|extent| extent.last.end < log.end) {
-            kept.truncate(kept.len() - extents_to_merge(&kept));
+        if let Some(after) = merge_after {
+            kept.truncate(kept.len() - extents_to_merge(&kept, after));
         }
         let kept_ids = match before {
             _ if !log.has_message_ids || log.start == Offset::ZERO => Some(Vec::new()),
@@ -71,29 +109,44 @@ impl Increment {
             }
             _ => None,
         };
-        Increment { log, kept, kept_ids }
+        let kept_content = before.and_then(|before| before.content.clone());
+        Increment { log, kept, kept_ids, kept_cleaned_end, kept_content }
     }
 
-    /// What the store lacks, if anything.
-    pub fn wanted(&self) -> Option<Wanted> {
+    /// What the leader must do, if anything. `committed` is the last committed record of the parent point.
+    pub fn wanted(&self, committed: Option<Committed>) -> Option<Wanted> {
         let after = self.kept.last().map(|extent| extent.last);
         let lacks_records = after.map_or(self.log.start, |last| last.end) < self.log.end;
         let deleted_ids = self.kept_ids.is_none();
-        (lacks_records || deleted_ids).then_some(Wanted { after, deleted_ids })
+        let committed =
+            committed.filter(|last| last.seen_in != self.log.leader_epoch || last.end > self.log.end);
+        (lacks_records || deleted_ids || committed.is_some()).then_some(Wanted {
+            after,
+            deleted_ids,
+            committed,
+        })
     }
 
     /// The partition in the new point.
-    pub fn complete(self, uploaded: Option<Uploaded>) -> SavedPartition {
-        let Increment { log, kept: mut extents, kept_ids: mut id_extents } = self;
-        let mut start = log.start;
+    pub fn complete(mut self, uploaded: Option<Uploaded>) -> SavedPartition {
+        let log = self.log;
+        let new_start = uploaded.as_ref().and_then(|uploaded| uploaded.new_start);
+        if new_start.is_some() || self.kept.is_empty() {
+            self.kept.clear();
+            self.kept_cleaned_end = log.cleaned_end;
+            self.kept_content = None;
+        }
+        let Increment { kept: mut extents, kept_ids: mut id_extents, kept_content: mut content, .. } = self;
         if let Some(uploaded) = uploaded {
-            if let Some(new_start) = uploaded.new_start {
-                start = new_start;
-                extents.clear();
-            }
             extents.extend(uploaded.extents);
             id_extents = id_extents.or(Some(uploaded.id_extents));
+            let earlier = content.unwrap_or_default();
+            content = uploaded.content.map(|new| Content {
+                kept: &new.kept | &earlier.kept,
+                withheld: &new.withheld | &earlier.withheld,
+            });
         }
+        let start = new_start.unwrap_or(log.start);
         SavedPartition {
             start,
             end: log.end,
@@ -105,6 +158,9 @@ impl Increment {
             missing: (start > log.start)
                 .then(|| "its first records were deleted during the upload".to_owned()),
             unsaved_from: None,
+            committed: log.committed,
+            cleaned_end: self.kept_cleaned_end,
+            content,
         }
     }
 }
@@ -114,19 +170,20 @@ fn may_continue(extents: &[Extent], log: &LogState) -> bool {
     let (Some(first), Some(Extent { last, .. })) = (extents.first(), extents.last()) else { return false };
     let has_other_end = last.end == log.end && log.last_epoch.is_some_and(|epoch| epoch != last.leader_epoch);
     let bytes: u64 = extents.iter().map(|extent| u64::from(extent.len)).sum();
-    let is_mostly_compacted =
-        log.compacted_bytes.is_some_and(|size| bytes > 2 * size + COMPACTION_SLACK_BYTES);
-    first.base <= log.start && last.end <= log.end && !has_other_end && !is_mostly_compacted
+    // Compaction removes tombstones without getting any further.
+    let has_shrunk = first.base == log.start && log.compacted_bytes.is_some_and(|size| size < bytes);
+    first.base <= log.start && last.end <= log.end && !has_other_end && !has_shrunk
 }
 
-/// How many of the last extents are uploaded again together with the new records. An extent joins the later ones
-/// when it has at most twice their size. So the number of small extents grows with the logarithm of their bytes.
-fn extents_to_merge(extents: &[Extent]) -> usize {
+/// How many of the last extents are uploaded again as one: the small ones of the points after `after`, and each
+/// earlier one that has at most twice the size of the later ones. So the number of merged extents grows with the
+/// logarithm of their bytes.
+fn extents_to_merge(extents: &[Extent], after: PointId) -> usize {
     let mut count = 0;
     let mut bytes = 0;
-    for extent in extents.iter().rev().take_while(|extent| extent.is_shared) {
+    for extent in extents.iter().rev() {
         let len = extent.len as usize;
-        if count > 0 && (len > 2 * bytes || bytes + len > MAX_SHARED_BYTES) {
+        if len > MAX_SHARED_BYTES || (extent.object.point <= after && len > 2 * bytes) {
             break;
         }
         count += 1;
@@ -138,7 +195,7 @@ fn extents_to_merge(extents: &[Extent]) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{ObjectId, PointId};
+    use crate::ObjectId;
     use proptest::prelude::*;
 
     const EPOCH: LeaderEpoch = LeaderEpoch(3);
@@ -164,6 +221,8 @@ mod tests {
             last_epoch: Some(EPOCH),
             compacted_bytes: None,
             has_message_ids: false,
+            cleaned_end: None,
+            committed: None,
         }
     }
 
@@ -177,7 +236,9 @@ mod tests {
 
     /// The offset after which the upload begins, if there is one.
     fn begins_after(before: &SavedPartition, log: LogState) -> Option<Option<i64>> {
-        Increment::plan(Some(before), log).wanted().map(|wanted| wanted.after.map(|last| last.end.get()))
+        Increment::plan(Some(before), log, None)
+            .wanted(None)
+            .map(|wanted| wanted.after.map(|last| last.end.get()))
     }
 
     #[test]
@@ -192,21 +253,27 @@ mod tests {
     }
 
     #[test]
-    fn a_mostly_compacted_log_is_uploaded_again() {
-        let before = saved(&[extent(0, 3 << 20)]);
-        let compacted_to = |bytes| LogState { compacted_bytes: Some(bytes), ..log(0, 3 << 20) };
-        assert_eq!(begins_after(&before, compacted_to(2 << 20)), None);
-        assert_eq!(begins_after(&before, compacted_to(100)), Some(None));
+    fn a_log_is_uploaded_again_after_its_compaction() {
+        let before = SavedPartition { cleaned_end: Some(Offset(50)), ..saved(&[extent(0, 100)]) };
+        let compacted = |end, bytes| LogState {
+            cleaned_end: Some(Offset(end)),
+            compacted_bytes: Some(bytes),
+            ..log(0, 100)
+        };
+        assert_eq!(begins_after(&before, compacted(50, 100)), None);
+        assert_eq!(begins_after(&before, compacted(20, 130)), None, "another leader has compacted less");
+        assert_eq!(begins_after(&before, compacted(60, 100)), Some(None));
+        assert_eq!(begins_after(&before, compacted(50, 99)), Some(None), "a tombstone is gone");
     }
 
     #[test]
     fn a_deletion_during_the_upload_makes_the_partition_missing() {
         let uploaded =
-            Uploaded { new_start: Some(Offset(8)), extents: vec![extent(8, 10)], id_extents: Vec::new() };
-        let first = Increment::plan(None, log(0, 10)).complete(Some(uploaded));
+            Uploaded { new_start: Some(Offset(8)), extents: vec![extent(8, 10)], ..Default::default() };
+        let first = Increment::plan(None, log(0, 10), None).complete(Some(uploaded));
         assert!(first.missing.is_some());
-        let second = Increment::plan(Some(&first), log(8, 10));
-        assert_eq!(second.wanted(), None);
+        let second = Increment::plan(Some(&first), log(8, 10), None);
+        assert_eq!(second.wanted(None), None);
         assert_eq!(second.complete(None), SavedPartition { missing: None, ..first });
     }
 
@@ -214,27 +281,38 @@ mod tests {
     fn deleted_ids_are_uploaded_when_the_start_moves() {
         let before = saved(&[extent(0, 10)]);
         let wanted = |start| {
-            Increment::plan(Some(&before), LogState { has_message_ids: true, ..log(start, 10) }).wanted()
+            Increment::plan(Some(&before), LogState { has_message_ids: true, ..log(start, 10) }, None)
+                .wanted(None)
         };
         assert_eq!(wanted(0), None);
         assert!(wanted(4).unwrap().deleted_ids);
     }
 
+    #[test]
+    fn a_new_leader_is_asked_for_the_last_committed_record() {
+        let increment = Increment::plan(Some(&saved(&[extent(0, 10)])), log(0, 10), None);
+        let committed = |seen_in| Some(Committed { end: Offset(10), epoch: LeaderEpoch(1), seen_in });
+        assert_eq!(increment.wanted(committed(EPOCH)), None);
+        assert!(increment.wanted(committed(LeaderEpoch(2))).unwrap().committed.is_some());
+    }
+
     proptest! {
         #[test]
-        fn small_increments_leave_few_extents_without_gaps(sizes in prop::collection::vec(0i64..2_000, 1..400)) {
+        fn merges_leave_few_extents_without_gaps(sizes in prop::collection::vec(0i64..2_000, 1..400)) {
             let mut partition = SavedPartition::default();
-            for size in sizes {
+            for (id, size) in (1..).zip(sizes) {
                 let end = partition.end.get() + size;
-                let increment = Increment::plan(Some(&partition), log(0, end));
-                let uploaded = increment.wanted().map(|wanted| Uploaded {
-                    extents: vec![extent(wanted.after.map_or(0, |last| last.end.get()), end)],
-                    ..Default::default()
+                let merge_after = (id % 16 == 0).then_some(PointId(id - 16));
+                let increment = Increment::plan(Some(&partition), log(0, end), merge_after);
+                let uploaded = increment.wanted(None).map(|wanted| {
+                    let new = extent(wanted.after.map_or(0, |last| last.end.get()), end);
+                    let object = ObjectId { point: PointId(id), random: 1 };
+                    Uploaded { extents: vec![Extent { object, ..new }], ..Default::default() }
                 });
                 partition = increment.complete(uploaded);
                 prop_assert_eq!(partition.bytes(), end.unsigned_abs());
                 prop_assert!(partition.extents.windows(2).all(|pair| pair[0].last.end == pair[1].base));
-                prop_assert!(partition.extents.len() <= 24);
+                prop_assert!(partition.extents.len() <= 16 + 8);
             }
         }
     }

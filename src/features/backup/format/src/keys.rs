@@ -11,7 +11,7 @@ use thalweg_types::Timestamp;
 
 /// Names a restore point. It is the time at which the work on it began, in milliseconds, and is higher than the
 /// id of its parent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct PointId(pub i64);
 

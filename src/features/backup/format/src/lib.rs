@@ -9,7 +9,6 @@
 
 pub mod batches;
 pub mod expiry;
-pub mod groups;
 pub mod increment;
 mod keys;
 pub mod listing;
@@ -18,12 +17,11 @@ pub mod repack;
 mod retry;
 pub mod select;
 mod series;
-pub mod transactions;
 pub mod verify;
 mod writer;
 
 pub use keys::{ObjectId, PointId, PointKey};
-pub use point::{Extent, LastBatch, Point, SavedPartition, SavedTopic};
+pub use point::{Committed, Content, Extent, LastBatch, Loss, Merged, Point, SavedPartition, SavedTopic};
 pub use retry::retried;
 pub use series::{ExtentError, ObjectSizes, Series, Store};
 pub use thalweg_object_store::{StoreLocation, TierError};
@@ -37,6 +35,7 @@ pub fn decode_all(bytes: &bytes::Bytes) {
     }
     let _ = str::from_utf8(bytes).map(|text| (PointKey::parse(text), ObjectId::parse(text)));
     let _ = batches::with_other_producers(bytes);
+    let _ = batches::cut_before(bytes, thalweg_types::Offset(1));
 }
 
 /// A length as a field of a message.

@@ -1,24 +1,25 @@
 //! Describes restore points in the messages of the public API.
 
 use crate::select::{Selector, storage_error};
-use crate::{Point, PointKey, SavedTopic, Series, Store, count};
+use crate::{Loss, Point, PointKey, SavedTopic, Series, Store, count};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::cmp::Reverse;
+use thalweg_metadata::MetadataImage;
 use thalweg_object_store::TierError;
 use thalweg_proto::{ApiError, v1};
 use thalweg_types::Timestamp;
 
-/// The most missing parts or gaps that a description names.
+/// The most missing parts, gaps or losses that a description names.
 const MAX_NAMED: usize = 100;
 const DEFAULT_LIMIT: usize = 20;
 const MAX_LIMIT: usize = 1_000;
 /// How many points are read at the same time.
 const PARALLEL_READS: usize = 4;
 
-/// Serves ListRestorePoints. `own` is the series of the cluster that responds.
+/// Serves ListRestorePoints. `own` is the metadata of the cluster that responds.
 pub async fn list(
     stores: &[Store],
-    own: Option<&Series>,
+    own: Option<&MetadataImage>,
     request: &v1::ListRestorePointsRequest,
 ) -> Result<v1::ListRestorePointsResponse, ApiError> {
     let limit = match request.limit as usize {
@@ -39,14 +40,16 @@ pub async fn list(
     let total = count(all.len());
     all.truncate(limit);
     let read = |(series, key): (Series, PointKey)| {
-        let is_own = own.is_some_and(|own| own.is_same(&series));
+        let own = own.filter(|image| image.cluster_id().is_some_and(|id| *id.0 == *series.cluster_id));
         async move {
-            let described = match series.load(key).await {
-                Ok(point) => describe(&series, key, &point),
-                Err(error @ TierError::Unavailable(_)) => return Err(storage_error(error)),
-                Err(error) => v1::RestorePoint { error: error.to_string(), ..describe_key(&series, key) },
-            };
-            Ok(v1::RestorePoint { is_own, ..described })
+            match series.load(key).await {
+                Ok(point) => {
+                    let is_own = own.is_some_and(|image| point.is_in_history_of(image));
+                    Ok(v1::RestorePoint { is_own, ..describe(&series, key, &point) })
+                }
+                Err(error @ TierError::Unavailable(_)) => Err(storage_error(error)),
+                Err(error) => Ok(v1::RestorePoint { error: error.to_string(), ..describe_key(&series, key) }),
+            }
         }
     };
     let reads = Vec::from_iter(all.into_iter().map(read));
@@ -66,6 +69,8 @@ pub fn describe(series: &Series, key: PointKey, point: &Point) -> v1::RestorePoi
         missing_count: count(point.missing().count()),
         gaps: gaps().take(MAX_NAMED).collect(),
         gap_count: count(gaps().count()),
+        losses: point.losses.iter().take(MAX_NAMED).map(lost_records).collect(),
+        loss_count: count(point.losses.len()),
         ..describe_key(series, key)
     }
 }
@@ -78,6 +83,16 @@ fn describe_key(series: &Series, key: PointKey) -> v1::RestorePoint {
         time_ms: key.time.as_millis(),
         is_complete: key.is_complete,
         ..Default::default()
+    }
+}
+
+fn lost_records(loss: &Loss) -> v1::LostRecords {
+    v1::LostRecords {
+        topic: loss.topic.to_string(),
+        partition: loss.partition.get(),
+        first_offset: loss.first.get(),
+        next_offset: loss.end.get(),
+        point_id: loss.point.0,
     }
 }
 

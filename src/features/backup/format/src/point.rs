@@ -7,9 +7,10 @@ use crate::{ObjectId, PointId};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::ops::Range;
 use thalweg_metadata::access::SET_ASIDE_ACCESS;
-use thalweg_metadata::{LeadershipId, Position};
+use thalweg_metadata::{Continuity, LeadershipId, MetadataImage, Position};
 use thalweg_object_store::objects::MAX_BYTES;
 use thalweg_types::access::AccessChange;
 use thalweg_types::batch::BatchHeader;
@@ -18,7 +19,7 @@ use thalweg_types::limits::MAX_PARTITIONS_PER_TOPIC;
 use thalweg_types::{LeaderEpoch, MetadataVersion, Offset, PartitionId, TopicId, TopicName, msgpack};
 
 /// The state of a cluster at one moment.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
 pub struct Point {
     /// The version of the cluster's metadata.
     pub metadata_version: MetadataVersion,
@@ -30,6 +31,55 @@ pub struct Point {
     pub topics: Vec<SavedTopic>,
     /// The changes that build the access data, in parts. `None` if the cluster had lost that data.
     pub access: Option<Vec<Vec<AccessChange>>>,
+    /// Whether the cluster has required access control. `None` in the points of 0.11.
+    #[serde(default)]
+    pub requires_access: Option<bool>,
+    /// The version at which the cluster last recovered from a loss of its metadata, or 0.
+    #[serde(default)]
+    pub recovered_at: MetadataVersion,
+    /// The longest `--backup-retention` of the brokers, in milliseconds. No broker deletes the point earlier.
+    #[serde(default)]
+    pub retention_ms: i64,
+    /// When small extents were last merged.
+    #[serde(default)]
+    pub merged: Merged,
+    /// The records that logs have lost, until a user accepts that.
+    #[serde(default)]
+    pub losses: BTreeSet<Loss>,
+}
+
+/// The last point of a series that has merged small extents.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Merged {
+    /// Its id, or 0.
+    pub at: PointId,
+    /// The number of points since then.
+    pub points_since: usize,
+}
+
+/// Committed records that a log has lost, and that an earlier point has.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Loss {
+    /// The topic's name.
+    pub topic: TopicName,
+    /// The topic's id.
+    pub topic_id: TopicId,
+    /// The partition.
+    pub partition: PartitionId,
+    /// The first lost offset.
+    pub first: Offset,
+    /// The offset after the last one.
+    pub end: Offset,
+    /// The last point that has them.
+    pub point: PointId,
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Loss { topic, partition, first, point, .. } = self;
+        let last = self.end.advance(-1);
+        write!(f, "{topic}-{partition} has lost the offsets {first} to {last}, which point {point} has")
+    }
 }
 
 /// A topic in a restore point.
@@ -60,7 +110,8 @@ pub struct SavedPartition {
     pub end: Offset,
     /// Its leader epoch. No batch has a higher one.
     pub leader_epoch: LeaderEpoch,
-    /// Its batches, without gaps between the extents. The first extent can begin before `start`.
+    /// Its batches, without gaps between the extents. The first extent can begin before `start`, as in the points of
+    /// 0.11.
     pub extents: Vec<Extent>,
     /// Whether any record has had a message id.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -74,6 +125,42 @@ pub struct SavedPartition {
     /// The end of the partition in the parent point, if the records from there to `start` are in neither point.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unsaved_from: Option<Offset>,
+    /// Its last committed record. Later ones can be truncated without a loss.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub committed: Option<Committed>,
+    /// The offset up to which the log was compacted when its first extent was uploaded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cleaned_end: Option<Offset>,
+    /// The topics whose records it has or leaves out, if it is an internal partition that stores such records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub content: Option<Content>,
+}
+
+/// The last committed record of a log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Committed {
+    /// The offset after it.
+    pub end: Offset,
+    /// Its leader epoch.
+    pub epoch: LeaderEpoch,
+    /// The epoch of the leader that has reported it.
+    pub seen_in: LeaderEpoch,
+}
+
+/// The topics to which the records of an internal partition belong.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Content {
+    /// The topics whose records are saved.
+    pub kept: BTreeSet<TopicId>,
+    /// The topics whose records are left out.
+    pub withheld: BTreeSet<TopicId>,
+}
+
+impl Content {
+    /// Whether exactly the records of these topics are saved.
+    pub fn is_of(&self, topics: &BTreeSet<TopicId>) -> bool {
+        self.kept.is_subset(topics) && self.withheld.is_disjoint(topics)
+    }
 }
 
 /// Whole batches of one partition, in one range of an object.
@@ -103,7 +190,7 @@ pub struct LastBatch {
     pub end: Offset,
     /// Its leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// Its checksum.
+    /// Its checksum in the log. The saved batch can lack some of its records.
     pub crc: u32,
 }
 
@@ -222,6 +309,17 @@ impl Point {
     /// The position of the cluster's metadata.
     pub fn position(&self) -> Position {
         Position { version: self.metadata_version, leadership: self.leadership }
+    }
+
+    /// Whether it is in the past of a cluster that has the point's cluster id. `image` must be current.
+    pub fn is_in_history_of(&self, image: &MetadataImage) -> bool {
+        image.continues(self.position()) != Continuity::OtherHistory
+    }
+
+    /// Whether a cluster with the point's cluster id has recovered from a loss of metadata since the point. A point
+    /// of another history is then its own too, and not that of a copy.
+    pub fn is_before_recovery_of(&self, image: &MetadataImage) -> bool {
+        image.was_recovered() && image.recovered_at() != self.recovered_at
     }
 
     /// The topic with this name.

@@ -158,7 +158,7 @@ impl Series {
         objects::get_checked(&*self.store.objects, &self.point_path(key), Point::decode).await
     }
 
-    async fn newest_readable(&self) -> Result<Option<(PointKey, Point)>, TierError> {
+    pub(crate) async fn newest_readable(&self) -> Result<Option<(PointKey, Point)>, TierError> {
         for key in self.points().await?.into_iter().rev() {
             match self.load(key).await {
                 Ok(point) => return Ok(Some((key, point))),

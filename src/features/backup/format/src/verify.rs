@@ -1,6 +1,6 @@
 //! Reads and checks all records of a point.
 
-use crate::{Extent, ExtentError, LastBatch, Point, Series};
+use crate::{Extent, ExtentError, Point, Series};
 use futures_util::StreamExt;
 use thalweg_object_store::TierError;
 use thalweg_types::TopicPartition;
@@ -47,10 +47,10 @@ fn has_its_batches(extent: &Extent, bytes: &[u8]) -> bool {
         match batch {
             Ok(batch) if batch.header.base_offset >= next && batch.verify().is_ok() => {
                 next = batch.header.next_offset();
-                last = Some(LastBatch::from(&batch.header));
+                last = Some((next, batch.header.leader_epoch));
             }
             _ => return false,
         }
     }
-    last == Some(extent.last)
+    last == Some((extent.last.end, extent.last.leader_epoch))
 }

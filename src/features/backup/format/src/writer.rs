@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 /// The largest size of an object, unless it has one larger batch.
 pub const MAX_OBJECT_BYTES: usize = 8 << 20;
 /// The largest size of an extent that shares its object.
-pub const MAX_SHARED_BYTES: usize = 4 << 20;
+pub const MAX_SHARED_BYTES: usize = 1 << 20;
 /// How many objects are sent at the same time.
 const PARALLEL_UPLOADS: usize = 6;
 
@@ -59,11 +59,7 @@ impl ObjectWriter {
     /// Adds at most [`MAX_SHARED_BYTES`] to an object that other partitions use too.
     pub async fn write_shared(&mut self, pieces: &[Bytes]) -> Place {
         let len: usize = pieces.iter().map(Bytes::len).sum();
-        if let Some((object, content)) =
-            self.shared.take_if(|(_, content)| content.len() + len > MAX_OBJECT_BYTES)
-        {
-            self.upload(object, vec![content.into()]).await;
-        }
+        self.end_shared((MAX_OBJECT_BYTES + 1).saturating_sub(len)).await;
         let (object, mut content) = self.shared.take().unwrap_or_else(|| (self.new_id(), Vec::new()));
         let place = place_of(object, content.len(), pieces);
         pieces.iter().for_each(|piece| content.extend_from_slice(piece));
@@ -71,11 +67,16 @@ impl ObjectWriter {
         place
     }
 
-    /// Waits for all uploads, and returns the objects that could not be written.
-    pub async fn finish(mut self) -> BTreeMap<ObjectId, TierError> {
-        if let Some((object, content)) = self.shared.take() {
+    /// Begins to upload the shared object if it has at least `min_bytes`. Later pieces then get another one.
+    pub async fn end_shared(&mut self, min_bytes: usize) {
+        if let Some((object, content)) = self.shared.take_if(|(_, content)| content.len() >= min_bytes) {
             self.upload(object, vec![content.into()]).await;
         }
+    }
+
+    /// Waits for all uploads, and returns the objects that could not be written.
+    pub async fn finish(mut self) -> BTreeMap<ObjectId, TierError> {
+        self.end_shared(0).await;
         self.wait_until_at_most(0).await;
         self.failed
     }

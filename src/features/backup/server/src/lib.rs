@@ -4,6 +4,7 @@
 //!   the elected broker               every broker
 //!   take::schedule ─► take::point ─► take::leader (holds commits, notes the ends) ─► take::upload
 //!   restore::drive ────────────────► restore::copy (appends the saved batches)
+//!         └─► the features import the state of chosen topics
 //! ```
 //! `thalweg-backup-format` has the format, and all that needs no cluster.
 #![forbid(unsafe_code)]
@@ -18,16 +19,15 @@ pub use thalweg_backup_format::Store;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_backup_format::select::storage_error;
-use thalweg_backup_format::{Series, listing};
+use thalweg_backup_format::listing;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::{BrokerContext, CallFuture, LocalBroker};
 use thalweg_cluster_tasks::ClusterTasks;
 use thalweg_metadata::MetadataImage;
 use thalweg_metadata::backup::BackupChange;
-use thalweg_offset_import::OffsetImporter;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
+use thalweg_state_transfer::States;
 use thalweg_types::{ErrorCode, PartitionId, TopicId};
 use tokio::time::Instant;
 
@@ -50,12 +50,19 @@ pub struct BackupSettings {
     pub retention: Duration,
 }
 
+/// The clusters that this one mirrors.
+pub trait MirrorSources: Send + Sync {
+    /// Waits until all unpromoted topics have the records that their sources have now.
+    fn catch_up(&self, until: Instant) -> CallFuture<'_, ()>;
+}
+
 /// The backups of one broker.
 pub struct Backups {
     local: Arc<LocalBroker>,
     context: BrokerContext,
     tasks: Arc<ClusterTasks>,
-    offsets: Arc<OffsetImporter>,
+    states: States,
+    sources: Arc<dyn MirrorSources>,
     settings: BackupSettings,
     runs: take::Runs,
     cuts: take::Cuts,
@@ -68,14 +75,16 @@ impl Backups {
     pub fn new(
         local: Arc<LocalBroker>,
         tasks: Arc<ClusterTasks>,
-        offsets: Arc<OffsetImporter>,
+        states: States,
+        sources: Arc<dyn MirrorSources>,
         settings: BackupSettings,
     ) -> Backups {
         Backups {
             context: local.context.clone(),
             local,
             tasks,
-            offsets,
+            states,
+            sources,
             settings,
             runs: take::Runs::default(),
             cuts: take::Cuts::default(),
@@ -104,7 +113,7 @@ impl Backups {
     ) -> CallFuture<'a, v1::CreateRestorePointResponse> {
         Box::pin(async move {
             self.store()?;
-            peer::create(self, request.ticket).await
+            peer::create(self, request).await
         })
     }
 
@@ -116,7 +125,9 @@ impl Backups {
     ) -> CallFuture<'a, v1::ListRestorePointsResponse> {
         Box::pin(async move {
             let stores = self.stores()?;
-            listing::list(&stores, self.own_series().await?.as_ref(), &request).await
+            // Without the controllers, the last known metadata has to do.
+            self.local.wait_for_current_metadata().await;
+            listing::list(&stores, Some(&self.context.metadata.snapshot()), &request).await
         })
     }
 
@@ -197,15 +208,6 @@ impl Backups {
         ApiError::new(ErrorCode::Unsupported, message)
     }
 
-    /// The series to which this cluster writes, if it has one.
-    async fn own_series(&self) -> Result<Option<Series>, ApiError> {
-        let Some(store) = &self.settings.store else { return Ok(None) };
-        // Without the controllers, the last known metadata has to do.
-        self.local.wait_for_current_metadata().await;
-        let own = store.own_series(&self.context.metadata.snapshot()).await.map_err(storage_error)?;
-        Ok(own.map(|(series, ..)| series))
-    }
-
     /// Metadata that is at least as new as the controllers' was when this call began.
     async fn current_image(&self) -> Result<Arc<MetadataImage>, ApiError> {
         if !self.local.wait_for_current_metadata().await {
@@ -220,6 +222,11 @@ impl Backups {
         let version = self.local.controller.change_backup(change, CHANGE_TIME).await?;
         self.local.wait_applied(version.get(), Instant::now() + CHANGE_TIME).await
     }
+}
+
+/// Whether the cluster refuses callers who lack the rights.
+fn requires_access(image: &MetadataImage) -> bool {
+    image.brokers().any(|broker| broker.requires_access)
 }
 
 /// A length as a field of a message.

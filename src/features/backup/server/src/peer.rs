@@ -1,8 +1,8 @@
 //! The calls between brokers. Each is a step and its result, as MessagePack with field names.
 
 use crate::Backups;
-use crate::restore::{self, BrokerProgress};
-use crate::take::{self, CutId, NotedLog, UploadPlan, UploadState};
+use crate::restore::{self, BrokerProgress, Room};
+use crate::take::{self, CutId, MirroredTransactions, NotedLog, UploadPlan, UploadState};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -30,7 +30,7 @@ const APPLY_TIME: Duration = Duration::from_secs(2);
 /// What one broker asks of another. The comments name the type of the result.
 #[derive(Debug, Serialize, Deserialize)]
 enum Step {
-    /// [`Stores`], when the partitions have this version of the metadata.
+    /// [`BrokerState`], when the partitions have this version of the metadata.
     Ping(MetadataVersion),
     /// `()`. Holds commits for at most `limit`, and notes the ends of `__consumer_offsets`.
     Hold { cut: CutId, limit: Duration },
@@ -41,21 +41,38 @@ enum Step {
     /// [`UploadState`]. A plan begins the upload.
     Upload(CutId, Option<UploadPlan>),
     /// The bytes of a `CreateRestorePointResponse`.
-    Create { ticket: u64 },
+    Create {
+        ticket: u64,
+        #[serde(default)]
+        accept_losses: bool,
+    },
     /// [`BrokerProgress`].
     RestoreProgress { restore_id: u64 },
 }
 
-/// The URLs of a broker's stores.
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stores {
-    /// The store for new points.
+/// What a broker tells about itself. One of 0.11 tells only its stores.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct BrokerState {
+    /// The URL of the store for new points.
     pub written: Option<String>,
-    /// The stores for restores.
+    /// The URLs of the stores for restores.
     pub read: Vec<String>,
+    /// Its `--backup-retention`.
+    #[serde(default)]
+    pub retention: Duration,
+    /// The space on its disks, if that is known.
+    #[serde(default)]
+    pub room: Option<Room>,
+    /// The transactions in the mirrored partitions that it leads.
+    #[serde(default)]
+    pub mirrored: MirroredTransactions,
 }
 
-pub async fn ping(backups: &Backups, broker: BrokerId, version: MetadataVersion) -> Result<Stores, ApiError> {
+pub async fn ping(
+    backups: &Backups,
+    broker: BrokerId,
+    version: MetadataVersion,
+) -> Result<BrokerState, ApiError> {
     call(backups, broker, Step::Ping(version), STEP_TIME).await
 }
 
@@ -95,11 +112,15 @@ pub async fn restore_progress(
 }
 
 /// Asks the elected broker for a point.
-pub async fn create(backups: &Backups, ticket: u64) -> Result<v1::CreateRestorePointResponse, ApiError> {
+pub async fn create(
+    backups: &Backups,
+    request: v1::CreateRestorePointRequest,
+) -> Result<v1::CreateRestorePointResponse, ApiError> {
     let Some(broker) = elected(&backups.context.metadata.snapshot()) else {
         return Err(ApiError::new(ErrorCode::LeaderNotAvailable, "no broker is active at the moment; retry"));
     };
-    let bytes: Vec<u8> = call(backups, broker, Step::Create { ticket }, STEP_TIME).await?;
+    let step = Step::Create { ticket: request.ticket, accept_losses: request.accept_losses };
+    let bytes: Vec<u8> = call(backups, broker, step, STEP_TIME).await?;
     v1::CreateRestorePointResponse::decode(&bytes[..]).map_err(malformed)
 }
 
@@ -147,7 +168,7 @@ async fn take_step(backups: &Backups, step: Step) -> Result<Bytes, ApiError> {
                     format!("broker {} has not applied the newest metadata; retry", backups.context.me);
                 return Err(ApiError::new(ErrorCode::RequestTimedOut, message));
             }
-            encode(&stores(backups))
+            encode(&own_state(backups))
         }
         Step::Hold { cut, limit } => {
             cuts.hold(&backups.local.partitions, cut, limit);
@@ -156,16 +177,20 @@ async fn take_step(backups: &Backups, step: Step) -> Result<Bytes, ApiError> {
         Step::Note(cut) => encode(&cuts.note(&backups.local.partitions, cut)?),
         Step::Release(cut) => encode(&cuts.release(cut, &backups.counts)?),
         Step::Upload(cut, plan) => encode(&cuts.upload(backups, cut, plan).await?),
-        Step::Create { ticket } => encode(&take::request(backups, ticket).await?.encode_to_vec()),
+        Step::Create { ticket, accept_losses } => {
+            encode(&take::request(backups, ticket, accept_losses).await?.encode_to_vec())
+        }
         Step::RestoreProgress { restore_id } => encode(&restore::progress_here(backups, restore_id)),
     })
 }
 
-/// The stores of this broker.
-pub fn stores(backups: &Backups) -> Stores {
-    Stores {
+fn own_state(backups: &Backups) -> BrokerState {
+    BrokerState {
         written: backups.settings.store.as_ref().map(|store| store.location.to_string()),
         read: backups.stores().iter().flatten().map(|store| store.location.to_string()).collect(),
+        retention: backups.settings.retention,
+        room: Room::here(backups),
+        mirrored: MirroredTransactions::here(&backups.local.partitions),
     }
 }
 

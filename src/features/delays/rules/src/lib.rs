@@ -14,6 +14,7 @@ mod shard;
 pub mod stored;
 #[cfg(test)]
 mod tests;
+pub mod transfer;
 mod waiting;
 
 pub use message_ids::{ContentChecksum, IdDigest, IdStatus, RecentIds};

@@ -86,6 +86,14 @@ impl RecentIds {
         Some((entry.content?, entry.window_end))
     }
 
+    /// The end of the window of an id, if its write is committed.
+    pub(super) fn window_end(&self, target: Target, id: IdDigest) -> Option<Timestamp> {
+        self.entries
+            .get(&(target, id))
+            .filter(|entry| !entry.transaction.is_some())
+            .map(|entry| entry.window_end)
+    }
+
     /// Whether the topic has an id whose window has not ended.
     pub fn has_any(&self, topic_id: TopicId, now: Timestamp) -> bool {
         let first = (Target { topic_id, partition: PartitionId(0) }, IdDigest([0, 0]));

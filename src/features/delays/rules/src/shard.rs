@@ -168,7 +168,8 @@ impl Shard {
         Some(target)
     }
 
-    fn end_transaction(&mut self, id: ProducerId, outcome: Outcome) {
+    /// Applies the outcome of a producer's open transaction.
+    pub fn end_transaction(&mut self, id: ProducerId, outcome: Outcome) {
         self.message_ids.end_transaction(id, outcome);
         for target in self.transactions.remove(&id).unwrap_or_default() {
             self.change(target, |waiting| waiting.end_transaction(id, outcome == Outcome::Commit));
@@ -222,6 +223,11 @@ impl Shard {
             _ if allows_gaps => Ok(0),
             _ => Err(SequenceFault::Gap(expected)),
         }
+    }
+
+    /// The last sequence that the shard has stored of a producer.
+    pub fn last_sequence(&self, id: ProducerId, target: Target) -> Option<Sequence> {
+        Some(self.producers.get(&(id, target))?.last?.sequence)
     }
 
     /// The producers that should be forgotten, the oldest first.

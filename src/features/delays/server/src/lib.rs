@@ -16,9 +16,12 @@ mod reschedule;
 mod route;
 mod schedule;
 mod shard;
+mod state;
 mod statistics;
 mod store;
 mod trace;
+
+pub use state::DelayedState;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -150,6 +153,15 @@ impl Delays {
         until: Instant,
     ) -> CallFuture<'_, internal::RescheduleInShardResponse> {
         Box::pin(reschedule::reschedule(self, request, until))
+    }
+
+    /// Serves ImportInShard for a shard that this broker leads.
+    pub fn import_in_shard(
+        self: &Arc<Self>,
+        request: internal::ImportInShardRequest,
+        until: Instant,
+    ) -> CallFuture<'_, internal::ImportInShardResponse> {
+        Box::pin(state::import_here(self, request, until))
     }
 
     /// Serves AppendDue for a partition that this broker leads.

@@ -146,7 +146,9 @@ impl Schedule {
             if self.busy.contains(&target) || self.paused.contains_key(&target) {
                 continue;
             }
-            let Some(topic) = inspect::topic_of(&image, target, waiting) else {
+            let Some(topic) =
+                inspect::topic_of(&image, target, waiting).filter(|topic| !topic.is_restoring())
+            else {
                 continue;
             };
             if topic.partition(target.partition).is_none_or(|partition| partition.leader == BrokerId::NONE) {
@@ -182,7 +184,12 @@ impl Schedule {
         }
         if instant >= self.expired_at + HOUSEKEEPING_INTERVAL {
             self.expired_at = instant;
-            for chunk in state.expired_producers(now.earliest).chunks(MAX_FORGOTTEN) {
+            let mut expired = state.expired_producers(now.earliest);
+            // An import can be repeated until its restore ends.
+            expired.retain(|(_, target)| {
+                image.topic_by_id(target.topic_id).is_none_or(|topic| !topic.is_restoring())
+            });
+            for chunk in expired.chunks(MAX_FORGOTTEN) {
                 self.shard.change(chunk.iter().map(|(id, target)| (*target, Change::Producer(*id, None))))?;
             }
             for chunk in state.message_ids().expired(now.earliest).chunks(MAX_FORGOTTEN) {

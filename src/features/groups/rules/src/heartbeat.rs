@@ -82,6 +82,10 @@ pub trait TopicLookup {
     fn may_read(&self, _reader: &Reader, _topic: &TopicName) -> bool {
         true
     }
+    /// Whether the topic is being restored from a backup.
+    fn is_restoring(&self, _topic: &TopicName) -> bool {
+        false
+    }
 }
 
 impl Group {

@@ -74,20 +74,20 @@ pub async fn restore(
     groups: &Groups,
     caller: &Caller,
     request: v1::CommitOffsetsRequest,
-    kind: v1::GroupKind,
+    filter: Option<String>,
     mirrored: internal::MirroredOffsets,
 ) -> Result<v1::CommitOffsetsResponse, ApiError> {
     let v1::CommitOffsetsRequest { group_id, offsets, .. } = request;
     let mirrored = mirrored.into();
-    let is_queue = kind == v1::GroupKind::Queue;
     let group = Ids::STORED.group(&group_id, "group_id")?;
     let metadata_version = groups.context.metadata.image().version().get();
     let call = Call::RestoreOffsets(internal::RestoreOffsets {
         group_id,
         offsets,
         metadata_version,
-        is_queue,
+        is_queue: false,
         mirrored,
+        filter,
     });
     match ask(groups, caller, &group, call).await? {
         (Reply::CommitOffsets(answer), _) => Ok(answer),

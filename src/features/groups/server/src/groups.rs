@@ -100,9 +100,8 @@ impl Groups {
         &'a self,
         caller: &'a Caller,
         request: v1::CommitOffsetsRequest,
-        kind: v1::GroupKind,
     ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
-        Box::pin(call::restore(self, caller, request, kind, MirroredOffsets::Unspecified))
+        Box::pin(call::restore(self, caller, request, None, MirroredOffsets::Unspecified))
     }
 
     /// Gives a group the offsets that a mirror has copied, unless it has moved to this cluster.
@@ -112,7 +111,7 @@ impl Groups {
         request: v1::CommitOffsetsRequest,
         stage: MirroredOffsets,
     ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
-        Box::pin(call::restore(self, caller, request, v1::GroupKind::Unspecified, stage))
+        Box::pin(call::restore(self, caller, request, None, stage))
     }
 
     /// Serves FetchOffsets.

@@ -26,6 +26,7 @@ mod options;
 mod poll;
 mod reset;
 mod start_offsets;
+mod state;
 mod subscribe;
 mod watches;
 

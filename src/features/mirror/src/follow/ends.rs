@@ -1,23 +1,29 @@
 //! Reads the ends of the source's logs, and notes when the copy has reached them.
 
 use super::Link;
-use super::topics::{is_gone, source_of};
+use super::topics::{is_gone, source_of, view_all};
+use crate::Mirrors;
 use crate::problem::Problem;
-use crate::source::View;
+use crate::source::{SourceCluster, View};
 use crate::spec::wants_topic;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use thalweg_cluster_logs::logs::Isolation;
 use thalweg_kafka::source::Bound;
 use thalweg_metadata::TopicImage;
 use thalweg_metadata::mirror::{Phase, TopicChange};
 use thalweg_offset_import::{LogEnds, TopicEnds};
+use thalweg_proto::ApiError;
 use thalweg_types::Timestamp;
+use tokio::time::{Instant, sleep, timeout_at};
 
 /// The time at which a topic was last complete is stored at most this often, in milliseconds.
 const MIN_STORE_MS: i64 = 60_000;
 /// It is stored at least this often.
 const MAX_STORE_MS: i64 = 3_600_000;
+/// The time between two looks at a copy that must catch up.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Asks the source about these topics. Also returns the problem of each topic that is missing in the result.
 pub async fn of_topics(
@@ -74,6 +80,28 @@ pub async fn of_mirror(link: Link<'_>, view: &View) -> (LogEnds, Vec<Problem>) {
     }
     let (ends, problems) = of_topics(link, view, &topics, Bound::End).await;
     (ends, [problems, blocking].concat())
+}
+
+/// See [`Mirrors::catch_up`].
+pub async fn catch_up(mirrors: &Mirrors, until: Instant) -> Result<(), ApiError> {
+    let image = mirrors.context.metadata.snapshot();
+    for (name, mirror) in image.mirrors().iter().filter(|(_, mirror)| !mirror.is_promoted) {
+        let source = SourceCluster::of_mirror(mirrors, name, &mirror.spec);
+        let link = Link { mirrors, name, spec: &mirror.spec, source: &source };
+        let reached = timeout_at(until, reach_ends(link)).await;
+        let reached = reached.unwrap_or_else(|_| Err(Problem::transient("it is behind its source")));
+        reached.map_err(|problem| problem.about(format_args!("mirror {name}")))?;
+    }
+    Ok(())
+}
+
+async fn reach_ends(link: Link<'_>) -> Result<(), Problem> {
+    let (ends, problems) = of_mirror(link, &view_all(link).await?).await;
+    problems.into_iter().next().map_or(Ok(()), Err)?;
+    while !link.mirrors.offsets.behind(&ends, Isolation::ReadUncommitted).await.is_empty() {
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
 }
 
 /// Stores from time to time when each topic was last complete, so that a later leader can tell whether the source

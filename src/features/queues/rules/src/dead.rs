@@ -9,6 +9,7 @@ use super::marks::{Mark, one_offset};
 use super::partition::{Partition, Step};
 use super::runs::{Run, RunState};
 use super::state::{Queue, Time};
+use super::stored::Pass;
 use std::ops::Range;
 use thalweg_types::planted::{Bug, planted};
 use thalweg_types::{TopicId, TopicIdPartition, crc32c};
@@ -20,6 +21,15 @@ pub struct Place {
     pub at: TopicIdPartition,
     /// The offset.
     pub offset: i64,
+}
+
+/// The copy of a job that has died before the offset at which the queue's [`Pass`] begins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct InheritedCopy {
+    /// The offset of the copy.
+    pub offset: i64,
+    /// The offset of the job's first record. All copies of a job have the same.
+    pub first: i64,
 }
 
 /// What has become of a record that has a dead letter.
@@ -61,14 +71,7 @@ impl Queue {
     /// Ends the dead records at these offsets, listed or not. Returns their number.
     pub fn discard_dead(&mut self, at: TopicIdPartition, offsets: Range<i64>, now: Time) -> i64 {
         let unlisted = self.unlisted(at, &offsets);
-        let listed = self.change(at, now, |partition, step| {
-            let listed = partition.replace_all(offsets.clone(), step, is_dead, |_, _| None);
-            for gap in partition.gaps(&offsets) {
-                step.close_dead_letters(&gap);
-            }
-            listed
-        });
-        unlisted + listed.unwrap_or(0)
+        unlisted + self.change(at, now, |partition, step| partition.end_dead(offsets, step)).unwrap_or(0)
     }
 
     /// The number of dead records at these offsets that only a redrive can deliver again.
@@ -98,7 +101,7 @@ impl Queue {
         }
     }
 
-    /// The id of the queue's [pass](super::Pass) through a partition.
+    /// The id of the queue's [`Pass`] through a partition.
     pub fn pass_id(&self, at: TopicIdPartition) -> u64 {
         self.partitions.get(&at).and_then(|partition| partition.cursor).unwrap_or_default().pass.id
     }
@@ -208,6 +211,31 @@ impl Partition {
         for (first, run) in self.runs.dead(true) {
             step.open_dead_letters(&(*first..run.end));
         }
+    }
+
+    /// Ends the dead records at these offsets, listed or not. Returns the number of the listed ones.
+    fn end_dead(&mut self, offsets: Range<i64>, step: &mut Step<'_>) -> i64 {
+        let listed = self.replace_all(offsets.clone(), step, is_dead, |_, _| None);
+        for gap in self.gaps(&offsets) {
+            step.close_dead_letters(&gap);
+        }
+        listed
+    }
+
+    /// Lets the first copy of a job in this pass stand for the job, and leaves out the others. Each earlier pass can
+    /// have written one.
+    pub(super) fn inherit(&mut self, copy: InheritedCopy, pass: Pass, step: &mut Step<'_>) {
+        let taken = step.marks.inherited_copy(step.at, copy.first);
+        if taken.is_some_and(|taken| (pass.start..copy.offset).contains(&taken)) {
+            self.replace_all(one_offset(copy.offset), step, |_| true, |_, _| None);
+            step.close_dead_letters(&one_offset(copy.offset));
+            return;
+        }
+        // The job may have died again since the copy was written.
+        for earlier in [copy.first].into_iter().chain(taken).filter(|offset| *offset < pass.start) {
+            self.end_dead(one_offset(earlier), step);
+        }
+        step.marks.set_inherited_copy(step.at, copy.first, copy.offset);
     }
 
     /// The parts of a range that the queue has scanned, and in which it has no runs.

@@ -30,8 +30,9 @@ mod stored;
 mod tenants;
 #[cfg(test)]
 mod tests;
+mod transfer;
 
-pub use dead::{Fate, Place, letter_checksum};
+pub use dead::{Fate, InheritedCopy, Place, letter_checksum};
 pub use locks::{Grant, LockRequest, LockedRange};
 pub use marks::MarkKey;
 pub use orders::{CopyOrder, Order, Planning, ScanFrom, ScanOrder, ScanResult, Scanned};
@@ -39,8 +40,11 @@ pub use outcomes::{Outcome, Owner, Settled};
 pub use partition::{DeadRange, Event, PartitionSummary};
 pub use runs::RecordCounts;
 pub use state::{Queue, Time};
-pub use stored::{Cursor, FilterOffsets, Page, Pass, QueueChange, QueueRecord, QueueValue, Totals};
+pub use stored::{
+    Cursor, FilterOffsets, Page, Pass, QueueChange, QueueRecord, QueueValue, TopicOrigin, Totals,
+};
 pub use tenants::TenantSummary;
+pub use transfer::{ImportedTopic, QueueImport, SavedQueue};
 
 /// The most ranges of records that one partition keeps. At this limit it takes in no new records.
 pub const MAX_RANGES: usize = 250_000;

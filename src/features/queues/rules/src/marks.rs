@@ -2,15 +2,17 @@
 
 use super::stored::QueueChange;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
-use thalweg_types::TopicIdPartition;
+use std::ops::{Range, RangeInclusive};
 use thalweg_types::shard::RecordError;
 use thalweg_types::shard::bytes::Reader;
+use thalweg_types::{TopicId, TopicIdPartition};
 
 /// The number of offsets in one stored word.
 const WORD_OFFSETS: i64 = u128::BITS as i64;
 /// The index of the word that has the floor of a set. It is the lowest, so the floor is written first.
 const FLOOR: i64 = -1;
+/// The indexes that a word can have.
+const INDEXES: RangeInclusive<i64> = FLOOR..=i64::MAX / WORD_OFFSETS;
 
 /// The meaning of a set. The log stores the numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,10 +23,12 @@ pub(super) enum Mark {
     Claimed = 1,
     /// Dead letters that a redrive is done with. All below the floor count too.
     Handled = 2,
+    /// No set, but a map: from the first offset of a job that died before a pass, to the copy that stands for it.
+    Inherited = 3,
 }
 
 impl Mark {
-    const ALL: [Mark; 3] = [Mark::Open, Mark::Claimed, Mark::Handled];
+    const ALL: [Mark; 4] = [Mark::Open, Mark::Claimed, Mark::Handled, Mark::Inherited];
 }
 
 /// Names a set of offsets.
@@ -40,6 +44,19 @@ pub struct MarkKey {
 impl MarkKey {
     pub(super) fn partition(self) -> TopicIdPartition {
         self.set.1
+    }
+
+    pub(super) fn mark(self) -> Mark {
+        self.set.0
+    }
+
+    pub(super) fn is_floor(self) -> bool {
+        self.index == FLOOR
+    }
+
+    /// The same key in a partition of another topic.
+    pub(super) fn in_topic(self, topic: TopicId) -> MarkKey {
+        MarkKey { set: (self.mark(), TopicIdPartition { topic, ..self.partition() }), ..self }
     }
 
     /// The bytes that follow the partition in the record's key.
@@ -59,7 +76,7 @@ impl MarkKey {
         let [number] = suffix.take()?;
         let mark = *Mark::ALL.get(usize::from(number)).ok_or_else(malformed)?;
         let index = i64::from_be_bytes(suffix.take()?);
-        if !(FLOOR..=i64::MAX / WORD_OFFSETS).contains(&index) {
+        if !INDEXES.contains(&index) {
             return Err(malformed());
         }
         let word = value.map(<[u8; 16]>::try_from).transpose().map_err(|_| malformed())?;
@@ -131,6 +148,44 @@ impl Marks {
 
     pub(super) fn set_floor(&mut self, set: Set, offset: i64) {
         self.put(MarkKey { set, index: FLOOR }, u128::try_from(offset).ok());
+    }
+
+    /// The copy that stands for the job with this first offset. See [`Mark::Inherited`].
+    pub(super) fn inherited_copy(&self, at: TopicIdPartition, first: i64) -> Option<i64> {
+        self.get(MarkKey { set: (Mark::Inherited, at), index: first })?.try_into().ok()
+    }
+
+    pub(super) fn set_inherited_copy(&mut self, at: TopicIdPartition, first: i64, copy: i64) {
+        if INDEXES.contains(&first) && first != FLOOR {
+            self.put(MarkKey { set: (Mark::Inherited, at), index: first }, u128::try_from(copy).ok());
+        }
+    }
+
+    /// Forgets the inherited copies from an offset on.
+    pub(super) fn forget_inherited_copies(&mut self, at: TopicIdPartition, from: i64) {
+        let set = (Mark::Inherited, at);
+        let entries = self.sets.get(&set).into_iter().flatten();
+        let later = entries.filter(|(_, copy)| i64::try_from(**copy).is_ok_and(|copy| copy >= from));
+        for index in Vec::from_iter(later.map(|(index, _)| *index)) {
+            self.put(MarkKey { set, index }, None);
+        }
+    }
+
+    /// Moves the floors of handled dead letters back to `earlier`, or to 0. The letters in between stay marked.
+    pub(super) fn lower_handled_floors(&mut self, earlier: &Marks) {
+        for set in Vec::from_iter(self.sets.keys().copied().filter(|(mark, _)| *mark == Mark::Handled)) {
+            let offsets = earlier.floor(set).unwrap_or(0)..self.floor(set).unwrap_or(0);
+            if !offsets.is_empty() {
+                self.insert(set, &offsets);
+                self.set_floor(set, offsets.start);
+            }
+        }
+    }
+
+    /// Sets a word that comes from a saved state.
+    pub(super) fn import(&mut self, key: MarkKey, word: u128) {
+        self.is_stored = true;
+        self.put(key, Some(word));
     }
 
     /// Deletes the sets for which `is_meant` returns `true`.
@@ -247,7 +302,7 @@ fn mask(index: i64, offsets: &Range<i64>) -> u128 {
 mod tests {
     use super::*;
     use proptest::prelude::*;
-    use thalweg_types::{PartitionId, TopicId};
+    use thalweg_types::PartitionId;
 
     const SET: Set = (Mark::Open, TopicIdPartition { topic: TopicId([1; 16]), partition: PartitionId(0) });
 

@@ -2,7 +2,7 @@
 //! dead records.
 
 use super::batches::StoredBatches;
-use super::dead::Place;
+use super::dead::{InheritedCopy, Place};
 use super::marks::{Mark, one_offset};
 use super::pages;
 use super::partition::{DeadRange, Event, Partition, Step};
@@ -125,6 +125,8 @@ pub struct ScanResult {
     pub replaced: Vec<i64>,
     /// The offsets of the copies that are left out, because the [`Pass`] runs their originals.
     pub replayed: Vec<i64>,
+    /// The copies among `records` whose dead records lie before the pass, in order.
+    pub inherited: Vec<InheritedCopy>,
     /// The offsets of the stored batches that have several records, in order.
     pub batches: Vec<Range<i64>>,
     /// The number of records that the filter has skipped, without those that are counted already.
@@ -560,6 +562,9 @@ impl Partition {
         (cursor.next, cursor.epoch) = (result.next, result.epoch);
         (self.cursor, self.order_state.is_at_end) = (Some(cursor), result.is_at_end);
         self.begin_marks(result.log_start, step);
+        for copy in result.inherited {
+            self.inherit(copy, cursor.pass, step);
+        }
         let deleted = unscanned + self.forget_deleted(result.log_start, step);
         if deleted > 0 {
             step.events.push((step.at, Event::Deleted(first..result.log_start)));

@@ -125,34 +125,45 @@ impl Partition {
         if planted(Bug::QueueForgetsTotals) {
             partition.cursor = cursor.map(|cursor| Cursor { totals: Totals::default(), ..cursor });
         }
-        let end = cursor.map_or(0, |cursor| cursor.next);
         for (slot, page) in pages {
             // The page was checked when its record was decoded.
             let Ok((number, runs)) = page.runs(step.now) else { continue };
-            if !partition.pages.load(slot, number) {
-                continue;
-            }
-            for (first, mut run) in runs {
-                // A write that was cut off can leave runs beyond the cursor. The next scan finds them again.
-                if run.end > end {
-                    partition.pages.change(&offsets_of(number));
-                    run.end = end;
-                }
-                run.key.take_if(|_| !step.settings.is_ordered);
-                if step.settings.fair_by.is_none() {
-                    run.tenant = NO_TENANT;
-                }
-                let is_forgotten =
-                    planted(Bug::QueueForgetsLocks) && matches!(run.state, RunState::Locked { .. });
-                if matches!(run.state, RunState::Ready(_)) || is_forgotten {
-                    run.state = step.ready(&run);
-                }
-                if first < run.end {
-                    partition.runs.put(first, run, step.workers);
-                }
+            if partition.pages.load(slot, number) {
+                partition.put_stored_runs(runs, step);
             }
         }
         partition
+    }
+
+    /// Replaces the runs of one page with saved ones.
+    pub(super) fn import_page(&mut self, page: &Page, step: &mut Step<'_>) {
+        let Ok((number, runs)) = page.runs(step.now) else { return };
+        self.replace_all(offsets_of(number), step, |_| true, |_, _| None);
+        self.pages.change(&offsets_of(number));
+        self.put_stored_runs(runs, step);
+    }
+
+    fn put_stored_runs(&mut self, runs: Vec<(i64, Run)>, step: &mut Step<'_>) {
+        let end = self.cursor.map_or(0, |cursor| cursor.next);
+        for (first, mut run) in runs {
+            // A write that was cut off can leave runs beyond the cursor. The next scan finds them again.
+            if run.end > end {
+                self.pages.change(&(first..run.end));
+                run.end = end;
+            }
+            run.key.take_if(|_| !step.settings.is_ordered);
+            if step.settings.fair_by.is_none() {
+                run.tenant = NO_TENANT;
+            }
+            let is_forgotten =
+                planted(Bug::QueueForgetsLocks) && matches!(run.state, RunState::Locked { .. });
+            if matches!(run.state, RunState::Ready(_)) || is_forgotten {
+                run.state = step.ready(&run);
+            }
+            if first < run.end {
+                self.runs.put(first, run, step.workers);
+            }
+        }
     }
 
     /// The records that bring the log up to date.
@@ -284,6 +295,7 @@ impl Partition {
     /// Rewinds to an offset from which the records count as never seen.
     pub(super) fn read_anew(&mut self, from: i64, step: &mut Step<'_>) {
         self.rewind(from, step);
+        step.marks.forget_inherited_copies(step.at, from);
         if let Some(Cursor { filter, .. }) = &mut self.cursor {
             *filter = FilterOffsets {
                 start: filter.start.min(from),

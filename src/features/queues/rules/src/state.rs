@@ -301,12 +301,14 @@ impl Queue {
         Ok(true)
     }
 
-    /// Serves the partitions that the queue's topics have now. `room` is the number of partitions that it may add.
+    /// Serves the partitions that the queue's topics have now, unless a topic is being restored. `room` is the number
+    /// of partitions that it may add.
     pub fn follow_topics(&mut self, topics: &dyn TopicLookup, mut room: usize, now: Time) {
         let found = self
             .value
             .topics
             .keys()
+            .filter(|name| !topics.is_restoring(name))
             .filter_map(|name| topics.topic(name).map(|(id, count)| (id, (name.clone(), count))));
         let mut served = BTreeMap::from_iter(found);
         if served == self.served {
@@ -346,7 +348,7 @@ impl Queue {
         }
     }
 
-    /// The topics of which the queue has state, although they do not exist.
+    /// The topics of which the queue has state, although it does not serve them.
     pub fn absent_topics(&self) -> BTreeSet<TopicId> {
         self.partitions.keys().map(|at| at.topic).filter(|topic| !self.served.contains_key(topic)).collect()
     }
@@ -355,6 +357,8 @@ impl Queue {
     pub fn forget_topic(&mut self, id: Option<TopicId>, name: Option<&TopicName>, now: Time) {
         self.is_value_changed |= name.and_then(|name| self.value.topics.remove(name)).is_some();
         self.served.retain(|served, _| Some(*served) != id);
+        self.is_value_changed |=
+            self.value.origins.extract_if(.., |origin| Some(origin.topic) == id).count() > 0;
         self.marks.delete(|(mark, at)| mark != Mark::Handled && Some(at.topic) == id);
         for at in Vec::from_iter(self.partitions.keys().copied().filter(|at| Some(at.topic) == id)) {
             let deletion = self.change(at, now, |partition, step| {
@@ -422,6 +426,12 @@ impl Queue {
         self.partitions.keys().copied()
     }
 
+    /// Whether the queue has state of a topic.
+    pub fn has_state_of(&self, topic: TopicId) -> bool {
+        let first = TopicIdPartition { topic, partition: PartitionId(0) };
+        self.partitions.range(first..).next().is_some_and(|(at, _)| at.topic == topic)
+    }
+
     /// The number of dead records from an offset on that the queue must keep, because they have no dead letter.
     pub fn kept_dead(&self, at: TopicIdPartition, from: i64) -> i64 {
         if !self.settings.keeps_uncopied {
@@ -479,7 +489,7 @@ impl Queue {
             self.marks.begin_storing();
         }
         // A record is marked before it leaves its page, and leaves its page before its claim ends.
-        changes.extend(self.marks.take_changes(&[Mark::Open]));
+        changes.extend(self.marks.take_changes(&[Mark::Open, Mark::Inherited]));
         for at in std::mem::take(&mut self.changed) {
             if let Some(partition) = self.partitions.get_mut(&at) {
                 partition.take_changes(at, now, &mut changes);
@@ -553,7 +563,7 @@ impl Queue {
     }
 }
 
-fn reads_own_dead_letters(code: ErrorCode, field: &str, topic: &TopicName) -> Refusal {
+pub(super) fn reads_own_dead_letters(code: ErrorCode, field: &str, topic: &TopicName) -> Refusal {
     Refusal::field(
         code,
         field,

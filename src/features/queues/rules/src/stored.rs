@@ -81,6 +81,20 @@ pub struct QueueValue {
     /// The topics that the queue reads, each with its id and number of partitions when the queue began to read it.
     /// The start position applies to only these partitions.
     pub topics: BTreeMap<TopicName, Option<(TopicId, i32)>>,
+    /// The earlier ids of its restored topics, the oldest first. Dead letters can name them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub origins: Vec<TopicOrigin>,
+}
+
+/// A topic from which another one was restored.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicOrigin {
+    /// The restored topic.
+    pub topic: TopicId,
+    /// The earlier one.
+    pub earlier: TopicId,
+    /// For each partition, the offset below which both have the same records.
+    pub ends: Vec<i64>,
 }
 
 /// How far a queue has come in a partition.
@@ -235,6 +249,11 @@ fn check(is_valid: bool, what: &'static str) -> Result<(), RecordError> {
 }
 
 impl Page {
+    /// The size of its record's value.
+    pub(super) fn bytes(&self) -> usize {
+        self.0.len()
+    }
+
     /// The page with this number and these runs. `None` if there are none. All its runs get the timestamp and the size
     /// of the first.
     pub(super) fn of<'a>(

@@ -4,7 +4,7 @@
 use thalweg_proto::v1;
 use thalweg_queue_rules::{Pass, Place};
 use thalweg_types::batch::{BatchHeader, RecordView};
-use thalweg_types::message_id::{self, ID_HEADER, STORED_ID_HEADER};
+use thalweg_types::message_id::{self, ID_HEADER, STORED_AT_HEADER, STORED_ID_HEADER};
 use thalweg_types::queue::REDRIVE_HEADER;
 use thalweg_types::{PartitionId, TopicIdPartition};
 
@@ -14,6 +14,8 @@ pub const MESSAGE_ID_PREFIX: &str = "redrive-";
 const ORIGINAL_ID_HEADER: &str = "thalweg-original-id";
 /// The header with the dead record that a copy replaces: `TOPIC_ID:PARTITION:OFFSET`.
 const RECORD_HEADER: &str = "thalweg-redrive-record";
+/// The header with the offset of the job's first record, if the dead record was a copy itself.
+const FIRST_HEADER: &str = "thalweg-redrive-first";
 /// The header with the id of the queue's pass in which the record has died.
 const PASS_HEADER: &str = "thalweg-redrive-pass";
 /// The header of a copy in a compacted topic.
@@ -26,6 +28,8 @@ pub struct Origin<'a> {
     pub queue: &'a str,
     /// The job's record, in the partition of the copy.
     pub record: Place,
+    /// The offset of the job's first record. It is earlier than `record` if that is a copy too.
+    pub first_offset: i64,
     /// The id of the queue's [`Pass`] at the redrive.
     pub pass_id: u64,
     /// Whether the topic was compacted at the redrive, so that the copy may have removed that record.
@@ -39,15 +43,20 @@ impl<'a> Origin<'a> {
     }
 
     /// The origin of a copy in the partition `at`. `None` for other records. Dead letters and forwarded records
-    /// can have the headers of a copy, so these count only in their own partition, and at their own offset.
-    pub fn of(stored: &RecordView<'a>, at: TopicIdPartition) -> Option<Origin<'a>> {
+    /// can have the headers of a copy, so these count only in their own partition, and at their own offset. A batch
+    /// for one queue has only copies, also after a restore has given its topic another id.
+    pub fn of(stored: &RecordView<'a>, batch: &BatchHeader, at: TopicIdPartition) -> Option<Origin<'a>> {
         let queue = text(stored, REDRIVE_HEADER)?;
         let record = parse_place(text(stored, RECORD_HEADER)?)?;
         let (id, _) = message_id::stored(stored)?;
-        let is_copy = record.at == at && id.starts_with(MESSAGE_ID_PREFIX.as_bytes());
+        let is_own = record.at == at || batch.attributes.is_for_one_queue();
+        let is_copy = is_own && id.starts_with(MESSAGE_ID_PREFIX.as_bytes());
         is_copy.then_some(Origin {
             queue,
             record,
+            first_offset: text(stored, FIRST_HEADER)
+                .and_then(|first| first.parse().ok())
+                .unwrap_or(record.offset),
             pass_id: text(stored, PASS_HEADER).and_then(|id| id.parse().ok()).unwrap_or(0),
             is_compacted: text(stored, COMPACTED_HEADER).is_some(),
         })
@@ -64,10 +73,23 @@ pub fn is_for_another_queue(batch: &BatchHeader, stored: &RecordView<'_>, queue:
     batch.attributes.is_for_one_queue() && text(stored, REDRIVE_HEADER) != Some(queue)
 }
 
+/// The offset of the first record of the job that has died at `offset` with these headers.
+pub fn first_offset(dead: &v1::Record, offset: i64) -> i64 {
+    let value = |name: &str| dead.headers.iter().rfind(|header| header.key == name).map(v1::Header::value);
+    let text = |name: &str| str::from_utf8(value(name)?).ok();
+    let of_copy = || {
+        let (_, stored_at) = message_id::parse_stored_at(value(STORED_AT_HEADER)?)?;
+        let is_copy = stored_at.get() == offset && text(STORED_ID_HEADER)?.starts_with(MESSAGE_ID_PREFIX);
+        let replaced = parse_place(text(RECORD_HEADER)?)?.offset;
+        is_copy.then(|| text(FIRST_HEADER).and_then(|first| first.parse().ok()).unwrap_or(replaced))
+    };
+    of_copy().unwrap_or(offset)
+}
+
 /// Gives a copy its queue, its message id and its origin, in place of those of an earlier redrive. A copy without an
 /// origin replaces no dead job.
 pub fn mark(copy: &mut v1::Record, queue: &str, id: &str, origin: Option<Origin<'_>>) {
-    let own = [REDRIVE_HEADER, RECORD_HEADER, PASS_HEADER, COMPACTED_HEADER];
+    let own = [REDRIVE_HEADER, RECORD_HEADER, FIRST_HEADER, PASS_HEADER, COMPACTED_HEADER];
     copy.headers.retain(|header| !own.contains(&header.key.as_str()));
     for header in &mut copy.headers {
         if header.key == STORED_ID_HEADER && !header.value().starts_with(MESSAGE_ID_PREFIX.as_bytes()) {
@@ -76,8 +98,11 @@ pub fn mark(copy: &mut v1::Record, queue: &str, id: &str, origin: Option<Origin<
     }
     let header = |name: &str, value: String| v1::Header::new(name.as_bytes(), Some(value.into()));
     copy.headers.push(header(REDRIVE_HEADER, queue.to_owned()));
-    if let Some(Origin { record: Place { at, offset }, pass_id, is_compacted, .. }) = origin {
+    if let Some(Origin { record: Place { at, offset }, first_offset, pass_id, is_compacted, .. }) = origin {
         copy.headers.push(header(RECORD_HEADER, format!("{}:{}:{offset}", at.topic, at.partition.get())));
+        if first_offset != offset {
+            copy.headers.push(header(FIRST_HEADER, first_offset.to_string()));
+        }
         copy.headers.push(header(PASS_HEADER, pass_id.to_string()));
         if is_compacted {
             copy.headers.push(header(COMPACTED_HEADER, "true".to_owned()));

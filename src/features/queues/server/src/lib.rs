@@ -31,6 +31,7 @@ mod retention;
 mod scan;
 mod settle;
 mod sieve;
+mod state;
 mod tenants;
 mod trace;
 mod work;

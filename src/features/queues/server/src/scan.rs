@@ -13,11 +13,11 @@ use thalweg_cluster_logs::logs::{
     ReadSource,
 };
 use thalweg_proto::internal::v1::scan_request::From as Start;
-use thalweg_proto::internal::v1::{ScanRequest, ScanResponse, ScannedBatch, ScannedRecords};
+use thalweg_proto::internal::v1::{InheritedCopy, ScanRequest, ScanResponse, ScannedBatch, ScannedRecords};
 use thalweg_proto::{ApiError, Detail};
 use thalweg_queue_rules::Pass;
 use thalweg_runtime::blocking;
-use thalweg_types::batch::{BatchError, BatchIter, RecordView};
+use thalweg_types::batch::{BatchError, BatchHeader, BatchIter, RecordView};
 use thalweg_types::partitioner::murmur2;
 use thalweg_types::queue::{FairBy, NO_TENANT};
 use thalweg_types::{LeaderEpoch, Offset, Timestamp, TopicIdPartition};
@@ -46,8 +46,8 @@ struct CopyRules {
 }
 
 impl CopyRules {
-    fn origin_of<'a>(&self, record: &RecordView<'a>) -> Option<Origin<'a>> {
-        Origin::of(record, self.at).or_else(|| Origin::of(record, self.source?))
+    fn origin_of<'a>(&self, record: &RecordView<'a>, batch: &BatchHeader) -> Option<Origin<'a>> {
+        Origin::of(record, batch, self.at).or_else(|| Origin::of(record, batch, self.source?))
     }
 
     /// Whether the queue has had the original of a copy from before feature level 20. Compaction can remove that before its scan.
@@ -274,11 +274,16 @@ fn list_records(
             }
             let mut is_replayed = false;
             if let Some(rules) = copies
-                && let Some(origin) = record.and_then(|record| rules.origin_of(record))
+                && let Some(origin) = record.and_then(|record| rules.origin_of(record, &batch.header))
             {
                 if origin.queue == request.group_id {
                     // Below feature level 20, a server may have written the copy without its pass.
-                    is_replayed = batch.header.attributes.is_for_one_queue() && origin.is_replayed_by(pass);
+                    let has_pass = batch.header.attributes.is_for_one_queue();
+                    is_replayed = has_pass && origin.is_replayed_by(pass);
+                    if has_pass && origin.record.offset < pass.start {
+                        let first_offset = origin.first_offset;
+                        response.inherited_copies.push(InheritedCopy { offset: start.get(), first_offset });
+                    }
                     if is_replayed {
                         response.replayed_offsets.push(start.get());
                     } else {

@@ -18,6 +18,7 @@ mod replica;
 mod restore;
 mod rights;
 mod saved_ids;
+mod state;
 mod statistics;
 mod validate;
 mod workers;

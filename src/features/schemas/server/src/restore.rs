@@ -70,7 +70,11 @@ impl Schemas {
     }
 
     /// The subjects that these topics have in a saved registry.
-    async fn subjects_of(&self, saved: Registry, topics: Vec<String>) -> Result<Vec<String>, ApiError> {
+    pub(crate) async fn subjects_of(
+        &self,
+        saved: Registry,
+        topics: Vec<String>,
+    ) -> Result<Vec<String>, ApiError> {
         let find = move || {
             let lists = topics.iter().map(|topic| subjects_of_topic(&saved, topic));
             lists.collect::<Result<Vec<_>, ApiError>>()

@@ -9,6 +9,7 @@ use crate::{api_error, offsets};
 use thalweg_metadata::tier::TierChange;
 use thalweg_object_store::{Folder, Manifest};
 use thalweg_proto::ApiError;
+use thalweg_state_transfer::Mode;
 use thalweg_types::LeaderEpoch;
 use thalweg_types::tier::{ManifestId, TierState};
 
@@ -87,6 +88,7 @@ impl Restore<'_> {
     }
 
     async fn create(&self, topic: &mut TopicPlan, partitions: Vec<TierState>) -> Result<(), ApiError> {
+        self.protect(topic, Mode::Apply).await?;
         let change = TierChange::Restore { topic: topic.command(&self.request), partitions };
         if let Err(error) = self.tiering.local.partitions.change_tier(change).await {
             // The response may be lost, or a run at another broker may have been faster.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use thalweg_metadata::MetadataImage;
 use thalweg_proto::{ApiError, v1};
+use thalweg_state_transfer::{Mode, protect_copy};
 use thalweg_types::access::{Operation, Resource};
 use thalweg_types::{Timestamp, TopicName};
 
@@ -53,6 +54,10 @@ impl Restore<'_> {
             }
         }
         self.check_topics(&mut plan.topics, MetadataImage::clone(&image))?;
+        for topic in plan.topics.iter_mut().filter(|topic| topic.stage == Stage::Planned) {
+            let checked = self.protect(topic, Mode::Check).await;
+            topic.refusals.extend(checked.err());
+        }
         self.skip_started_groups(&mut plan.topics).await?;
         if !self.request.without_schemas {
             self.progress.begin("checking schemas", 0);
@@ -81,6 +86,12 @@ impl Restore<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Gives a copy under another name the deny rules of its original.
+    pub(super) async fn protect(&self, topic: &TopicPlan, mode: Mode) -> Result<(), ApiError> {
+        protect_copy(&self.tiering.local, topic.source.saved.name.as_str(), topic.name.as_str(), &[], mode)
+            .await
     }
 
     /// Chooses the offsets of the groups in the topics of one old cluster.

@@ -195,3 +195,25 @@ async fn only_transient_failures_of_uploads_are_retried_and_not_for_ever() {
         assert!(expected.contains(&attempts.load(Ordering::Relaxed)), "{method} {path}: {attempts:?}");
     }
 }
+
+/// A server that responds after this time.
+#[derive(Debug)]
+struct Slow(Duration);
+
+#[async_trait]
+impl HttpService for Slow {
+    async fn call(&self, _: HttpRequest) -> Result<HttpResponse, HttpError> {
+        tokio::time::sleep(self.0).await;
+        Ok(HttpResponse::new(String::new().into()))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_upload_may_take_long_but_not_for_ever() {
+    for (bytes, seconds, works) in [(8 << 20, 300, true), (8 << 20, 3_000, false), (100, 40, false)] {
+        let client = || HttpClient::new(Slow(Duration::from_secs(seconds)));
+        let limits = super::transport::ProgressLimits { without_body: client(), with_body: client() };
+        let result = limits.call(HttpRequest::new(vec![0; bytes].into())).await;
+        assert_eq!(result.is_ok(), works, "{bytes} bytes in {seconds} s");
+    }
+}

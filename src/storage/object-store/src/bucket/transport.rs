@@ -2,6 +2,8 @@
 //!
 //! Most requests fail quickly, because their callers report the error and try again. The requests of an
 //! upload are retried for longer: if one part fails for good, the whole segment must be sent again.
+//!
+//! A request fails when it makes no progress, and not because a slow link makes it long.
 
 use async_trait::async_trait;
 use object_store::client::{
@@ -26,6 +28,11 @@ const UPLOAD_RETRY_TIME: Duration = Duration::from_secs(30);
 const UPLOAD_ATTEMPTS: u32 = 3;
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(5);
+/// How long a request may make no progress, unless the user has set the option `timeout`.
+const IDLE_TIME: Duration = Duration::from_secs(30);
+/// A request waits for its response as long as its body takes at this rate, in bytes per second. The system ends a
+/// connection earlier if the body stops flowing.
+const SLOWEST_UPLOAD: u32 = 16 << 10;
 /// The endings of the keys that an upload writes. These objects never change, so a retry is always safe.
 const UPLOADED: [&str; 4] = [".log", ".bundle", ".manifest", ".page"];
 
@@ -39,19 +46,57 @@ pub(super) fn quick_retries() -> RetryConfig {
 pub(super) struct Connector {
     /// The CAs to trust besides those of the machine.
     pub private_cas: Vec<Certificate>,
+    /// Whether the user has set the option `timeout`, which limits whole requests.
+    pub has_timeout: bool,
 }
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let options =
             self.private_cas.iter().cloned().fold(options.clone(), ClientOptions::with_root_certificate);
-        let connector = ReqwestConnector::default();
-        let client = match connector.connect(&options) {
-            Ok(client) => client,
-            // The machine may have no CAs. Plain HTTP needs none, and HTTPS then reports an unknown issuer.
-            Err(_) => connector.connect(&options.with_no_system_certificates(true))?,
+        let client = if self.has_timeout {
+            connect(options)?
+        } else {
+            let options = options.with_timeout_disabled();
+            HttpClient::new(ProgressLimits {
+                without_body: connect(options.clone().with_read_timeout(IDLE_TIME))?,
+                with_body: connect(options)?,
+            })
         };
         Ok(HttpClient::new(UploadRetries(client)))
+    }
+}
+
+fn connect(options: ClientOptions) -> object_store::Result<HttpClient> {
+    let connector = ReqwestConnector::default();
+    // The machine may have no CAs. Plain HTTP needs none, and HTTPS then reports an unknown issuer.
+    connector.connect(&options).or_else(|_| connector.connect(&options.with_no_system_certificates(true)))
+}
+
+/// Ends the requests that make no progress. The client's limit for a read also runs while a body is sent, so
+/// requests with a body need a client without it.
+#[derive(Debug)]
+pub(super) struct ProgressLimits {
+    pub without_body: HttpClient,
+    pub with_body: HttpClient,
+}
+
+#[async_trait]
+impl HttpService for ProgressLimits {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let bytes = u32::try_from(request.body().content_length()).unwrap_or(u32::MAX);
+        if bytes == 0 {
+            return self.without_body.execute(request).await;
+        }
+        let exchange = async {
+            // The responses to these requests are small.
+            let (head, body) = self.with_body.execute(request).await?.into_parts();
+            Ok(HttpResponse::from_parts(head, body.bytes().await?.into()))
+        };
+        let limit = IDLE_TIME + Duration::from_secs(1) * (bytes / SLOWEST_UPLOAD);
+        tokio::time::timeout(limit, exchange)
+            .await
+            .map_err(|late| HttpError::new(HttpErrorKind::Timeout, late))?
     }
 }
 

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file thalweg/v1/backup.proto.
  */
 export const file_thalweg_v1_backup: GenFile = /*@__PURE__*/
-  fileDesc("Chd0aGFsd2VnL3YxL2JhY2t1cC5wcm90bxIKdGhhbHdlZy52MSKnAgoMUmVzdG9yZVBvaW50EgoKAmlkGAEgASgDEhIKCmNsdXN0ZXJfaWQYAiABKAkSEAoIbG9jYXRpb24YAyABKAkSDwoHdGltZV9tcxgEIAEoAxITCgtpc19jb21wbGV0ZRgFIAEoCBIOCgZpc19vd24YBiABKAgSEwoLdG9waWNfY291bnQYByABKA0SDQoFYnl0ZXMYCCABKAQSKAoHbWlzc2luZxgJIAMoCzIXLnRoYWx3ZWcudjEuTWlzc2luZ1BhcnQSFQoNbWlzc2luZ19jb3VudBgKIAEoDRIoCgRnYXBzGAsgAygLMhoudGhhbHdlZy52MS5VbnNhdmVkUmVjb3JkcxIRCglnYXBfY291bnQYDCABKA0SDQoFZXJyb3IYDSABKAkiKwoLTWlzc2luZ1BhcnQSDAoEbmFtZRgBIAEoCRIOCgZyZWFzb24YAiABKAkiXQoOVW5zYXZlZFJlY29yZHMSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEhQKDGZpcnN0X29mZnNldBgDIAEoAxITCgtuZXh0X29mZnNldBgEIAEoAyIrChlDcmVhdGVSZXN0b3JlUG9pbnRSZXF1ZXN0Eg4KBnRpY2tldBgBIAEoBCJ/ChpDcmVhdGVSZXN0b3JlUG9pbnRSZXNwb25zZRInCgVwb2ludBgBIAEoCzIYLnRoYWx3ZWcudjEuUmVzdG9yZVBvaW50Eg4KBnRpY2tldBgCIAEoBBIWCg51cGxvYWRlZF9ieXRlcxgDIAEoBBIQCghwYXVzZV91cxgEIAEoBCJfChhMaXN0UmVzdG9yZVBvaW50c1JlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRIUCgd0aW1lX21zGAIgASgDSACIAQESDQoFbGltaXQYAyABKA1CCgoIX3RpbWVfbXMiZwoZTGlzdFJlc3RvcmVQb2ludHNSZXNwb25zZRIoCgZwb2ludHMYASADKAsyGC50aGFsd2VnLnYxLlJlc3RvcmVQb2ludBINCgV0b3RhbBgCIAEoDRIRCglsb2NhdGlvbnMYAyADKAkiugMKFFJlc3RvcmVCYWNrdXBSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRJBCgluZXdfbmFtZXMYAiADKAsyLi50aGFsd2VnLnYxLlJlc3RvcmVCYWNrdXBSZXF1ZXN0Lk5ld05hbWVzRW50cnkSFQoNZXhjZXB0X3RvcGljcxgDIAMoCRISCgpjbHVzdGVyX2lkGAQgASgJEhUKCHBvaW50X2lkGAUgASgDSACIAQESFAoHdGltZV9tcxgGIAEoA0gBiAEBEhUKDWFsbG93X3BhcnRpYWwYByABKAgSHwoScmVwbGljYXRpb25fZmFjdG9yGAggASgFSAKIAQESFgoOd2l0aG91dF9hY2Nlc3MYCSABKAgSFwoPd2l0aG91dF9zY2hlbWFzGAogASgIEhUKDXZhbGlkYXRlX29ubHkYCyABKAgSFgoOd2l0aG91dF9ncm91cHMYDCABKAgaLwoNTmV3TmFtZXNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBQgsKCV9wb2ludF9pZEIKCghfdGltZV9tc0IVChNfcmVwbGljYXRpb25fZmFjdG9yIrkBChVSZXN0b3JlQmFja3VwUmVzcG9uc2USEgoKcmVzdG9yZV9pZBgBIAEoBBInCgVwb2ludBgCIAEoCzIYLnRoYWx3ZWcudjEuUmVzdG9yZVBvaW50EikKBnRvcGljcxgDIAMoCzIZLnRoYWx3ZWcudjEuUmVzdG9yZWRUb3BpYxITCgt0b3BpY19jb3VudBgEIAEoDRIQCgh3YXJuaW5ncxgFIAMoCRIRCglpc19qb2luZWQYBiABKAgimQEKDVJlc3RvcmVkVG9waWMSEwoLc291cmNlX25hbWUYASABKAkSDAoEbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgFEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgEIAEoBRINCgVieXRlcxgFIAEoBBITCgtpc19leGNsdWRlZBgGIAEoCBIRCglzb3VyY2VfaWQYByABKAkiGAoWRGVzY3JpYmVSZXN0b3JlUmVxdWVzdCLdAQoXRGVzY3JpYmVSZXN0b3JlUmVzcG9uc2USEgoKcmVzdG9yZV9pZBgBIAEoBBItCgVzdGF0ZRgCIAEoDjIeLnRoYWx3ZWcudjEuQmFja3VwUmVzdG9yZVN0YXRlEhcKD2RvbmVfcGFydGl0aW9ucxgDIAEoDRISCgpwYXJ0aXRpb25zGAQgASgNEhIKCmRvbmVfYnl0ZXMYBSABKAQSLAoIZmFpbHVyZXMYBiADKAsyGi50aGFsd2VnLnYxLlJlc3RvcmVGYWlsdXJlEhAKCHdhcm5pbmdzGAcgAygJIjUKDlJlc3RvcmVGYWlsdXJlEg8KB21lc3NhZ2UYASABKAkSEgoKaXNfbGFzdGluZxgCIAEoCCIWChRDYW5jZWxSZXN0b3JlUmVxdWVzdCIXChVDYW5jZWxSZXN0b3JlUmVzcG9uc2Ui0AEKDEJhY2t1cFN0YXR1cxISCgppc19lbmFibGVkGAEgASgIEhMKC2ludGVydmFsX21zGAIgASgEEiMKFm5ld2VzdF9jb21wbGV0ZV9hZ2VfbXMYAyABKANIAIgBARI1Cg1yZXN0b3JlX3N0YXRlGAQgASgOMh4udGhhbHdlZy52MS5CYWNrdXBSZXN0b3JlU3RhdGUSIAoYcmVzdG9yZWRfZnJvbV9jbHVzdGVyX2lkGAUgASgJQhkKF19uZXdlc3RfY29tcGxldGVfYWdlX21zKqMBChJCYWNrdXBSZXN0b3JlU3RhdGUSJAogQkFDS1VQX1JFU1RPUkVfU1RBVEVfVU5TUEVDSUZJRUQQABIgChxCQUNLVVBfUkVTVE9SRV9TVEFURV9SVU5OSU5HEAESIQodQkFDS1VQX1JFU1RPUkVfU1RBVEVfRklOSVNIRUQQAhIiCh5CQUNLVVBfUkVTVE9SRV9TVEFURV9DQU5DRUxMRUQQAzLeAwoNQmFja3VwU2VydmljZRJjChJDcmVhdGVSZXN0b3JlUG9pbnQSJS50aGFsd2VnLnYxLkNyZWF0ZVJlc3RvcmVQb2ludFJlcXVlc3QaJi50aGFsd2VnLnYxLkNyZWF0ZVJlc3RvcmVQb2ludFJlc3BvbnNlEmAKEUxpc3RSZXN0b3JlUG9pbnRzEiQudGhhbHdlZy52MS5MaXN0UmVzdG9yZVBvaW50c1JlcXVlc3QaJS50aGFsd2VnLnYxLkxpc3RSZXN0b3JlUG9pbnRzUmVzcG9uc2USVAoNUmVzdG9yZUJhY2t1cBIgLnRoYWx3ZWcudjEuUmVzdG9yZUJhY2t1cFJlcXVlc3QaIS50aGFsd2VnLnYxLlJlc3RvcmVCYWNrdXBSZXNwb25zZRJaCg9EZXNjcmliZVJlc3RvcmUSIi50aGFsd2VnLnYxLkRlc2NyaWJlUmVzdG9yZVJlcXVlc3QaIy50aGFsd2VnLnYxLkRlc2NyaWJlUmVzdG9yZVJlc3BvbnNlElQKDUNhbmNlbFJlc3RvcmUSIC50aGFsd2VnLnYxLkNhbmNlbFJlc3RvcmVSZXF1ZXN0GiEudGhhbHdlZy52MS5DYW5jZWxSZXN0b3JlUmVzcG9uc2VCTgoOZGV2LnRoYWx3ZWcudjFQAVo6Z2l0aHViLmNvbS90aGFsd2VnLWRldi90aGFsd2VnL2dlbi9nby90aGFsd2VnL3YxO3RoYWx3ZWd2MWIGcHJvdG8z");
+  fileDesc("Chd0aGFsd2VnL3YxL2JhY2t1cC5wcm90bxIKdGhhbHdlZy52MSLkAgoMUmVzdG9yZVBvaW50EgoKAmlkGAEgASgDEhIKCmNsdXN0ZXJfaWQYAiABKAkSEAoIbG9jYXRpb24YAyABKAkSDwoHdGltZV9tcxgEIAEoAxITCgtpc19jb21wbGV0ZRgFIAEoCBIOCgZpc19vd24YBiABKAgSEwoLdG9waWNfY291bnQYByABKA0SDQoFYnl0ZXMYCCABKAQSKAoHbWlzc2luZxgJIAMoCzIXLnRoYWx3ZWcudjEuTWlzc2luZ1BhcnQSFQoNbWlzc2luZ19jb3VudBgKIAEoDRIoCgRnYXBzGAsgAygLMhoudGhhbHdlZy52MS5VbnNhdmVkUmVjb3JkcxIRCglnYXBfY291bnQYDCABKA0SDQoFZXJyb3IYDSABKAkSJwoGbG9zc2VzGA4gAygLMhcudGhhbHdlZy52MS5Mb3N0UmVjb3JkcxISCgpsb3NzX2NvdW50GA8gASgNImwKC0xvc3RSZWNvcmRzEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIUCgxmaXJzdF9vZmZzZXQYAyABKAMSEwoLbmV4dF9vZmZzZXQYBCABKAMSEAoIcG9pbnRfaWQYBSABKAMiKwoLTWlzc2luZ1BhcnQSDAoEbmFtZRgBIAEoCRIOCgZyZWFzb24YAiABKAkiXQoOVW5zYXZlZFJlY29yZHMSDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgFEhQKDGZpcnN0X29mZnNldBgDIAEoAxITCgtuZXh0X29mZnNldBgEIAEoAyJCChlDcmVhdGVSZXN0b3JlUG9pbnRSZXF1ZXN0Eg4KBnRpY2tldBgBIAEoBBIVCg1hY2NlcHRfbG9zc2VzGAIgASgIIn8KGkNyZWF0ZVJlc3RvcmVQb2ludFJlc3BvbnNlEicKBXBvaW50GAEgASgLMhgudGhhbHdlZy52MS5SZXN0b3JlUG9pbnQSDgoGdGlja2V0GAIgASgEEhYKDnVwbG9hZGVkX2J5dGVzGAMgASgEEhAKCHBhdXNlX3VzGAQgASgEIl8KGExpc3RSZXN0b3JlUG9pbnRzUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEhQKB3RpbWVfbXMYAiABKANIAIgBARINCgVsaW1pdBgDIAEoDUIKCghfdGltZV9tcyJnChlMaXN0UmVzdG9yZVBvaW50c1Jlc3BvbnNlEigKBnBvaW50cxgBIAMoCzIYLnRoYWx3ZWcudjEuUmVzdG9yZVBvaW50Eg0KBXRvdGFsGAIgASgNEhEKCWxvY2F0aW9ucxgDIAMoCSLjAwoUUmVzdG9yZUJhY2t1cFJlcXVlc3QSDgoGdG9waWNzGAEgAygJEkEKCW5ld19uYW1lcxgCIAMoCzIuLnRoYWx3ZWcudjEuUmVzdG9yZUJhY2t1cFJlcXVlc3QuTmV3TmFtZXNFbnRyeRIVCg1leGNlcHRfdG9waWNzGAMgAygJEhIKCmNsdXN0ZXJfaWQYBCABKAkSFQoIcG9pbnRfaWQYBSABKANIAIgBARIUCgd0aW1lX21zGAYgASgDSAGIAQESFQoNYWxsb3dfcGFydGlhbBgHIAEoCBIfChJyZXBsaWNhdGlvbl9mYWN0b3IYCCABKAVIAogBARIWCg53aXRob3V0X2FjY2VzcxgJIAEoCBIXCg93aXRob3V0X3NjaGVtYXMYCiABKAgSFQoNdmFsaWRhdGVfb25seRgLIAEoCBIWCg53aXRob3V0X2dyb3VwcxgMIAEoCBITCgt3aXRoX2FjY2VzcxgNIAEoCBISCgphbGxvd19vcGVuGA4gASgIGi8KDU5ld05hbWVzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUILCglfcG9pbnRfaWRCCgoIX3RpbWVfbXNCFQoTX3JlcGxpY2F0aW9uX2ZhY3RvciK5AQoVUmVzdG9yZUJhY2t1cFJlc3BvbnNlEhIKCnJlc3RvcmVfaWQYASABKAQSJwoFcG9pbnQYAiABKAsyGC50aGFsd2VnLnYxLlJlc3RvcmVQb2ludBIpCgZ0b3BpY3MYAyADKAsyGS50aGFsd2VnLnYxLlJlc3RvcmVkVG9waWMSEwoLdG9waWNfY291bnQYBCABKA0SEAoId2FybmluZ3MYBSADKAkSEQoJaXNfam9pbmVkGAYgASgIIpkBCg1SZXN0b3JlZFRvcGljEhMKC3NvdXJjZV9uYW1lGAEgASgJEgwKBG5hbWUYAiABKAkSEgoKcGFydGl0aW9ucxgDIAEoBRIaChJyZXBsaWNhdGlvbl9mYWN0b3IYBCABKAUSDQoFYnl0ZXMYBSABKAQSEwoLaXNfZXhjbHVkZWQYBiABKAgSEQoJc291cmNlX2lkGAcgASgJIhgKFkRlc2NyaWJlUmVzdG9yZVJlcXVlc3Qi3QEKF0Rlc2NyaWJlUmVzdG9yZVJlc3BvbnNlEhIKCnJlc3RvcmVfaWQYASABKAQSLQoFc3RhdGUYAiABKA4yHi50aGFsd2VnLnYxLkJhY2t1cFJlc3RvcmVTdGF0ZRIXCg9kb25lX3BhcnRpdGlvbnMYAyABKA0SEgoKcGFydGl0aW9ucxgEIAEoDRISCgpkb25lX2J5dGVzGAUgASgEEiwKCGZhaWx1cmVzGAYgAygLMhoudGhhbHdlZy52MS5SZXN0b3JlRmFpbHVyZRIQCgh3YXJuaW5ncxgHIAMoCSI1Cg5SZXN0b3JlRmFpbHVyZRIPCgdtZXNzYWdlGAEgASgJEhIKCmlzX2xhc3RpbmcYAiABKAgiFgoUQ2FuY2VsUmVzdG9yZVJlcXVlc3QiFwoVQ2FuY2VsUmVzdG9yZVJlc3BvbnNlItABCgxCYWNrdXBTdGF0dXMSEgoKaXNfZW5hYmxlZBgBIAEoCBITCgtpbnRlcnZhbF9tcxgCIAEoBBIjChZuZXdlc3RfY29tcGxldGVfYWdlX21zGAMgASgDSACIAQESNQoNcmVzdG9yZV9zdGF0ZRgEIAEoDjIeLnRoYWx3ZWcudjEuQmFja3VwUmVzdG9yZVN0YXRlEiAKGHJlc3RvcmVkX2Zyb21fY2x1c3Rlcl9pZBgFIAEoCUIZChdfbmV3ZXN0X2NvbXBsZXRlX2FnZV9tcyqjAQoSQmFja3VwUmVzdG9yZVN0YXRlEiQKIEJBQ0tVUF9SRVNUT1JFX1NUQVRFX1VOU1BFQ0lGSUVEEAASIAocQkFDS1VQX1JFU1RPUkVfU1RBVEVfUlVOTklORxABEiEKHUJBQ0tVUF9SRVNUT1JFX1NUQVRFX0ZJTklTSEVEEAISIgoeQkFDS1VQX1JFU1RPUkVfU1RBVEVfQ0FOQ0VMTEVEEAMy3gMKDUJhY2t1cFNlcnZpY2USYwoSQ3JlYXRlUmVzdG9yZVBvaW50EiUudGhhbHdlZy52MS5DcmVhdGVSZXN0b3JlUG9pbnRSZXF1ZXN0GiYudGhhbHdlZy52MS5DcmVhdGVSZXN0b3JlUG9pbnRSZXNwb25zZRJgChFMaXN0UmVzdG9yZVBvaW50cxIkLnRoYWx3ZWcudjEuTGlzdFJlc3RvcmVQb2ludHNSZXF1ZXN0GiUudGhhbHdlZy52MS5MaXN0UmVzdG9yZVBvaW50c1Jlc3BvbnNlElQKDVJlc3RvcmVCYWNrdXASIC50aGFsd2VnLnYxLlJlc3RvcmVCYWNrdXBSZXF1ZXN0GiEudGhhbHdlZy52MS5SZXN0b3JlQmFja3VwUmVzcG9uc2USWgoPRGVzY3JpYmVSZXN0b3JlEiIudGhhbHdlZy52MS5EZXNjcmliZVJlc3RvcmVSZXF1ZXN0GiMudGhhbHdlZy52MS5EZXNjcmliZVJlc3RvcmVSZXNwb25zZRJUCg1DYW5jZWxSZXN0b3JlEiAudGhhbHdlZy52MS5DYW5jZWxSZXN0b3JlUmVxdWVzdBohLnRoYWx3ZWcudjEuQ2FuY2VsUmVzdG9yZVJlc3BvbnNlQk4KDmRldi50aGFsd2VnLnYxUAFaOmdpdGh1Yi5jb20vdGhhbHdlZy1kZXYvdGhhbHdlZy9nZW4vZ28vdGhhbHdlZy92MTt0aGFsd2VndjFiBnByb3RvMw");
 
 /**
  * A restore point.
@@ -54,7 +54,7 @@ export type RestorePoint = Message<"thalweg.v1.RestorePoint"> & {
   isComplete: boolean;
 
   /**
-   * Whether the cluster that responds has taken it.
+   * Whether the cluster that responds has taken it. A copy of the cluster has the same id, but other points.
    *
    * @generated from field: bool is_own = 6;
    */
@@ -108,6 +108,20 @@ export type RestorePoint = Message<"thalweg.v1.RestorePoint"> & {
    * @generated from field: string error = 13;
    */
   error: string;
+
+  /**
+   * The records that partitions have lost, and that earlier points still have: at most 100 entries.
+   *
+   * @generated from field: repeated thalweg.v1.LostRecords losses = 14;
+   */
+  losses: LostRecords[];
+
+  /**
+   * The number of all losses.
+   *
+   * @generated from field: uint32 loss_count = 15;
+   */
+  lossCount: number;
 };
 
 /**
@@ -116,6 +130,55 @@ export type RestorePoint = Message<"thalweg.v1.RestorePoint"> & {
  */
 export const RestorePointSchema: GenMessage<RestorePoint> = /*@__PURE__*/
   messageDesc(file_thalweg_v1_backup, 0);
+
+/**
+ * Committed records that a partition has lost, for example with a disk.
+ *
+ * @generated from message thalweg.v1.LostRecords
+ */
+export type LostRecords = Message<"thalweg.v1.LostRecords"> & {
+  /**
+   * The topic.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * The partition.
+   *
+   * @generated from field: int32 partition = 2;
+   */
+  partition: number;
+
+  /**
+   * The first offset.
+   *
+   * @generated from field: int64 first_offset = 3;
+   */
+  firstOffset: bigint;
+
+  /**
+   * The offset after the last one.
+   *
+   * @generated from field: int64 next_offset = 4;
+   */
+  nextOffset: bigint;
+
+  /**
+   * The id of the last point that has them. It does not expire until the loss is accepted.
+   *
+   * @generated from field: int64 point_id = 5;
+   */
+  pointId: bigint;
+};
+
+/**
+ * Describes the message thalweg.v1.LostRecords.
+ * Use `create(LostRecordsSchema)` to create a new message.
+ */
+export const LostRecordsSchema: GenMessage<LostRecords> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_backup, 1);
 
 /**
  * Something that a partial restore point lacks.
@@ -143,7 +206,7 @@ export type MissingPart = Message<"thalweg.v1.MissingPart"> & {
  * Use `create(MissingPartSchema)` to create a new message.
  */
 export const MissingPartSchema: GenMessage<MissingPart> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_backup, 1);
+  messageDesc(file_thalweg_v1_backup, 2);
 
 /**
  * Records that were deleted before a restore point could save them.
@@ -185,7 +248,7 @@ export type UnsavedRecords = Message<"thalweg.v1.UnsavedRecords"> & {
  * Use `create(UnsavedRecordsSchema)` to create a new message.
  */
 export const UnsavedRecordsSchema: GenMessage<UnsavedRecords> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_backup, 2);
+  messageDesc(file_thalweg_v1_backup, 3);
 
 /**
  * Asks for a restore point.
@@ -199,6 +262,13 @@ export type CreateRestorePointRequest = Message<"thalweg.v1.CreateRestorePointRe
    * @generated from field: uint64 ticket = 1;
    */
   ticket: bigint;
+
+  /**
+   * Whether to give up the lost records that the newest point names, so that the points with them can expire.
+   *
+   * @generated from field: bool accept_losses = 2;
+   */
+  acceptLosses: boolean;
 };
 
 /**
@@ -206,7 +276,7 @@ export type CreateRestorePointRequest = Message<"thalweg.v1.CreateRestorePointRe
  * Use `create(CreateRestorePointRequestSchema)` to create a new message.
  */
 export const CreateRestorePointRequestSchema: GenMessage<CreateRestorePointRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_backup, 3);
+  messageDesc(file_thalweg_v1_backup, 4);
 
 /**
  * The point, or the progress so far.
@@ -248,7 +318,7 @@ export type CreateRestorePointResponse = Message<"thalweg.v1.CreateRestorePointR
  * Use `create(CreateRestorePointResponseSchema)` to create a new message.
  */
 export const CreateRestorePointResponseSchema: GenMessage<CreateRestorePointResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_backup, 4);
+  messageDesc(file_thalweg_v1_backup, 5);
 
 /**
  * Selects restore points.
@@ -283,7 +353,7 @@ export type ListRestorePointsRequest = Message<"thalweg.v1.ListRestorePointsRequ
  * Use `create(ListRestorePointsRequestSchema)` to create a new message.
  */
 export const ListRestorePointsRequestSchema: GenMessage<ListRestorePointsRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_backup, 5);
+  messageDesc(file_thalweg_v1_backup, 6);
 
 /**
  * The newest of the selected points.
@@ -318,7 +388,7 @@ export type ListRestorePointsResponse = Message<"thalweg.v1.ListRestorePointsRes
  * Use `create(ListRestorePointsResponseSchema)` to create a new message.
  */
 export const ListRestorePointsResponseSchema: GenMessage<ListRestorePointsResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_backup, 6);
+  messageDesc(file_thalweg_v1_backup, 7);
 
 /**
  * What to restore.
@@ -327,8 +397,8 @@ export const ListRestorePointsResponseSchema: GenMessage<ListRestorePointsRespon
  */
 export type RestoreBackupRequest = Message<"thalweg.v1.RestoreBackupRequest"> & {
   /**
-   * The names or ids of topics, at most 1,000. Each becomes a new topic, and gets the offsets of its groups. Empty: the
-   * whole cluster is restored, which needs a cluster without topics.
+   * The names or ids of topics, at most 1,000. Each becomes a new topic, with its groups, queues, delayed records,
+   * schemas and deny rules. Empty: the whole cluster is restored, which needs a cluster without topics.
    *
    * @generated from field: repeated string topics = 1;
    */
@@ -370,7 +440,8 @@ export type RestoreBackupRequest = Message<"thalweg.v1.RestoreBackupRequest"> & 
   timeMs?: bigint | undefined;
 
   /**
-   * Whether a partial point may be used. Its transactions may be incomplete.
+   * Whether a partial point may be used, and records in lost or damaged objects are left out. Transactions may then be
+   * incomplete.
    *
    * @generated from field: bool allow_partial = 7;
    */
@@ -410,6 +481,21 @@ export type RestoreBackupRequest = Message<"thalweg.v1.RestoreBackupRequest"> & 
    * @generated from field: bool without_groups = 12;
    */
   withoutGroups: boolean;
+
+  /**
+   * Whether a restore of the whole cluster brings back the point's users and tokens, also those that were revoked since.
+   * A point that has any needs this or `without_access`.
+   *
+   * @generated from field: bool with_access = 13;
+   */
+  withAccess: boolean;
+
+  /**
+   * Whether the point of a cluster with access control may be restored into one that does not require it.
+   *
+   * @generated from field: bool allow_open = 14;
+   */
+  allowOpen: boolean;
 };
 
 /**
@@ -417,7 +503,7 @@ export type RestoreBackupRequest = Message<"thalweg.v1.RestoreBackupRequest"> & 
  * Use `create(RestoreBackupRequestSchema)` to create a new message.
  */
 export const RestoreBackupRequestSchema: GenMessage<RestoreBackupRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_backup, 7);
+  messageDesc(file_thalweg_v1_backup, 8);
 
 /**
  * The plan of a restore.
@@ -473,7 +559,7 @@ export type RestoreBackupResponse = Message<"thalweg.v1.RestoreBackupResponse"> 
  * Use `create(RestoreBackupResponseSchema)` to create a new message.
  */
 export const RestoreBackupResponseSchema: GenMessage<RestoreBackupResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_backup, 8);
+  messageDesc(file_thalweg_v1_backup, 9);
 
 /**
  * A topic of a restore.
@@ -536,7 +622,7 @@ export type RestoredTopic = Message<"thalweg.v1.RestoredTopic"> & {
  * Use `create(RestoredTopicSchema)` to create a new message.
  */
 export const RestoredTopicSchema: GenMessage<RestoredTopic> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_backup, 9);
+  messageDesc(file_thalweg_v1_backup, 10);
 
 /**
  * Asks for the state of the restore.
@@ -551,7 +637,7 @@ export type DescribeRestoreRequest = Message<"thalweg.v1.DescribeRestoreRequest"
  * Use `create(DescribeRestoreRequestSchema)` to create a new message.
  */
 export const DescribeRestoreRequestSchema: GenMessage<DescribeRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_backup, 10);
+  messageDesc(file_thalweg_v1_backup, 11);
 
 /**
  * The state of a restore.
@@ -602,7 +688,7 @@ export type DescribeRestoreResponse = Message<"thalweg.v1.DescribeRestoreRespons
   failures: RestoreFailure[];
 
   /**
-   * What a finished restore could not restore. One sentence each.
+   * What a finished restore has left out, because of `allow_partial`. One sentence each.
    *
    * @generated from field: repeated string warnings = 7;
    */
@@ -614,7 +700,7 @@ export type DescribeRestoreResponse = Message<"thalweg.v1.DescribeRestoreRespons
  * Use `create(DescribeRestoreResponseSchema)` to create a new message.
  */
 export const DescribeRestoreResponseSchema: GenMessage<DescribeRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_backup, 11);
+  messageDesc(file_thalweg_v1_backup, 12);
 
 /**
  * A part of a restore that fails.
@@ -642,7 +728,7 @@ export type RestoreFailure = Message<"thalweg.v1.RestoreFailure"> & {
  * Use `create(RestoreFailureSchema)` to create a new message.
  */
 export const RestoreFailureSchema: GenMessage<RestoreFailure> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_backup, 12);
+  messageDesc(file_thalweg_v1_backup, 13);
 
 /**
  * Asks to cancel the restore.
@@ -657,7 +743,7 @@ export type CancelRestoreRequest = Message<"thalweg.v1.CancelRestoreRequest"> & 
  * Use `create(CancelRestoreRequestSchema)` to create a new message.
  */
 export const CancelRestoreRequestSchema: GenMessage<CancelRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_backup, 13);
+  messageDesc(file_thalweg_v1_backup, 14);
 
 /**
  * The restore is cancelled.
@@ -672,7 +758,7 @@ export type CancelRestoreResponse = Message<"thalweg.v1.CancelRestoreResponse"> 
  * Use `create(CancelRestoreResponseSchema)` to create a new message.
  */
 export const CancelRestoreResponseSchema: GenMessage<CancelRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_backup, 14);
+  messageDesc(file_thalweg_v1_backup, 15);
 
 /**
  * The state of a cluster's backups.
@@ -721,7 +807,7 @@ export type BackupStatus = Message<"thalweg.v1.BackupStatus"> & {
  * Use `create(BackupStatusSchema)` to create a new message.
  */
 export const BackupStatusSchema: GenMessage<BackupStatus> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_backup, 15);
+  messageDesc(file_thalweg_v1_backup, 16);
 
 /**
  * The states of a restore.

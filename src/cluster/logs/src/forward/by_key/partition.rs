@@ -89,7 +89,9 @@ impl SharedPartition {
                 by_key.entry(key.clone()).or_default().push(copy_of(record));
             }
         }
-        let (partition, start, scanned_bytes) = (self.index, self.place, self.scanned_bytes);
+        let partition = self.index;
+        let start = self.place;
+        let scanned_bytes = self.scanned_bytes;
         for (key, records) in by_key {
             let Some(readers) = self.readers.get_mut(&key) else { continue };
             readers.retain_mut(|reader| {
@@ -237,7 +239,8 @@ mod tests {
         let mut shared = SharedPartition::new(0, at(0));
         let mut first = join(&mut shared, "a", 0);
         deliver(&mut shared, &["a", "b"]);
-        let (mut behind, mut ahead) = (join(&mut shared, "b", 0), join(&mut shared, "a", 3));
+        let mut behind = join(&mut shared, "b", 0);
+        let mut ahead = join(&mut shared, "a", 3);
         assert_eq!(shared.place(), at(0));
         deliver(&mut shared, &["a", "b", "a", "\0binary", "c"]);
         shared.close();

@@ -2,8 +2,11 @@
 
 use crate::Backups;
 use futures_util::{StreamExt, stream};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use thalweg_backup_format::select::{Candidates, Selector, invalid, storage_error};
-use thalweg_backup_format::{Point, PointId, PointKey, SavedTopic, Series};
+use thalweg_backup_format::{Loss, Point, PointId, PointKey, SavedTopic, Series};
+use thalweg_metadata::MetadataImage;
 use thalweg_proto::{ApiError, v1};
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
 use thalweg_types::{ErrorCode, Timestamp, TopicId};
@@ -16,28 +19,35 @@ pub struct Chosen {
     pub series: Series,
     pub key: PointKey,
     pub point: Point,
-    /// How many newer points were passed over, because they lack a partition that the restore needs.
-    pub newer_partial: usize,
+    /// Why newer points are not used. One sentence each.
+    pub passed_over: Vec<String>,
 }
 
-/// Finds the newest allowed point that has all that the request needs.
-pub async fn choose(backups: &Backups, request: &v1::RestoreBackupRequest) -> Result<Chosen, ApiError> {
-    let own = backups.own_series().await?;
-    let is_own = |series: &Series| own.as_ref().is_some_and(|own| own.is_same(series));
-    let Candidates { series, points } = candidates(backups, request, is_own).await?;
-    let load = |key: &PointKey| {
+/// Finds the newest allowed point that has all that the request needs. `image` must be current.
+pub async fn choose(
+    backups: &Backups,
+    request: &v1::RestoreBackupRequest,
+    image: &MetadataImage,
+) -> Result<Chosen, ApiError> {
+    let own_id = image.cluster_id().map(ToString::to_string).unwrap_or_default();
+    let points = candidates(backups, request, &own_id).await?;
+    let cluster_id = points[0].0.cluster_id.clone();
+    // Naming a cluster is a choice of its history if there is only one, as `candidates` has checked.
+    let is_history_chosen =
+        request.point_id.is_some() || (request.topics.is_empty() && !request.cluster_id.is_empty());
+    let load = |(series, key): &(Series, PointKey)| {
         let (series, key) = (series.clone(), *key);
-        async move { series.load(key).await.map(|point| (key, point)) }
+        async move { series.load(key).await.map(|point| (series, key, point)) }
     };
     // The first point usually fits.
     let (first, rest) = points.split_at(1);
     let first = stream::iter(Vec::from_iter(first.iter().map(load))).buffered(1);
     let mut loaded =
         first.chain(stream::iter(Vec::from_iter(rest.iter().map(load))).buffered(PARALLEL_READS));
-    let mut newer_partial = 0;
-    let mut newest_lack = None;
+    let mut partial = Vec::new();
+    let mut of_copy = None;
     while let Some(result) = loaded.next().await {
-        let (key, point) = result.map_err(|error| {
+        let (series, key, point) = result.map_err(|error| {
             let is_loss = error.is_loss();
             let error = storage_error(error);
             if is_loss { invalid("point_id", error.message) } else { error }
@@ -45,30 +55,63 @@ pub async fn choose(backups: &Backups, request: &v1::RestoreBackupRequest) -> Re
         if request.topics.iter().any(|name| find_topic(&point, name).is_none()) {
             continue;
         }
-        match first_missing(&point, request).filter(|_| !request.allow_partial) {
-            None => return Ok(Chosen { series: series.clone(), key, point, newer_partial }),
-            Some(lack) => newest_lack.get_or_insert(format!("point {} lacks {lack}", key.id)),
-        };
-        newer_partial += 1;
-    }
-    Err(match newest_lack {
-        Some(lack) => invalid("allow_partial", format!("no complete restore point is selected: {lack}")),
-        None => {
-            let names = request.topics.join(", ");
+        if cluster_id == own_id && !is_history_chosen && !point.is_in_history_of(image) {
+            if point.is_before_recovery_of(image) {
+                return Err(of_other_history(key.id));
+            }
+            of_copy.get_or_insert(key.id);
+            continue;
+        }
+        if !request.allow_partial
+            && let Some(lack) = first_missing(&point, request)
+        {
+            partial.push(format!("point {} lacks {lack}", key.id));
+            continue;
+        }
+        if request.point_id.is_none()
+            && request.time_ms.is_none()
+            && let Some(loss) = needed_losses(&point, request).next()
+        {
             let message =
-                format!("no selected restore point of cluster {} has all of: {names}", series.cluster_id);
+                format!("{loss}; choose that point, or point {} for the newest state without them", key.id);
+            return Err(invalid("point_id", message));
+        }
+        let passed_over = [
+            partial
+                .first()
+                .map(|newest| format!("newer points are not used, because they are partial: {newest}")),
+            of_copy.map(|id| {
+                format!("the newer point {id} is not used, because a copy of this cluster has taken it")
+            }),
+        ];
+        return Ok(Chosen { series, key, point, passed_over: passed_over.into_iter().flatten().collect() });
+    }
+    Err(match (partial.first(), of_copy) {
+        (Some(lack), _) => invalid("allow_partial", format!("no complete restore point is selected: {lack}")),
+        (None, Some(id)) => of_other_history(id),
+        (None, None) => {
+            let names = request.topics.join(", ");
+            let message = format!("no selected restore point of cluster {cluster_id} has all of: {names}");
             ApiError::new(ErrorCode::UnknownTopic, message).with_field("topics")
         }
     })
 }
 
-/// The series that the request means. Unless it says otherwise, topics come from the cluster's own points, and a
-/// whole cluster from another one's.
+fn of_other_history(id: PointId) -> ApiError {
+    let message = format!(
+        "point {id} is from another history of this cluster: a copy has taken it, or the controllers have lost their \
+         metadata since then"
+    );
+    invalid("point_id", message)
+}
+
+/// The points that the request can mean, the newest first. There is at least one, and all are of one cluster. Unless
+/// the request says otherwise, topics come from the cluster's own points, and a whole cluster from another one's.
 async fn candidates(
     backups: &Backups,
     request: &v1::RestoreBackupRequest,
-    is_own: impl Fn(&Series) -> bool,
-) -> Result<Candidates, ApiError> {
+    own_id: &str,
+) -> Result<Vec<(Series, PointKey)>, ApiError> {
     let selector = Selector {
         cluster_id: Some(request.cluster_id.clone()).filter(|id| !id.is_empty()),
         point: request.point_id.map(PointId),
@@ -77,9 +120,10 @@ async fn candidates(
     let stores = backups.stores()?;
     let mut all = selector.candidates(&stores).await?;
     let wants_own = !request.topics.is_empty();
-    if all.iter().any(|one| is_own(&one.series) == wants_own) {
-        let (preferred, others): (Vec<_>, Vec<_>) =
-            all.into_iter().partition(|one| is_own(&one.series) == wants_own);
+    let is_preferred = |one: &Candidates| (one.series.cluster_id == own_id) == wants_own;
+    let has_preferred = all.iter().any(is_preferred);
+    if has_preferred {
+        let (preferred, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_preferred);
         let other = others
             .iter()
             .filter_map(|one| Some((one.points.first()?, &one.series)))
@@ -97,7 +141,15 @@ async fn candidates(
         }
         all = preferred;
     }
-    selector.only(all, &stores)
+    // The cluster's own history can have several series. Its metadata tells which points belong to it.
+    if !(wants_own && has_preferred) || all.iter().all(|one| one.points.is_empty()) {
+        all = vec![selector.only(all, &stores)?];
+    }
+    let with_series =
+        |Candidates { series, points }| points.into_iter().map(move |key| (series.clone(), key));
+    let mut points = Vec::from_iter(all.into_iter().flat_map(with_series));
+    points.sort_by_key(|(_, key)| Reverse(key.id));
+    Ok(points)
 }
 
 /// The user's topic with this name, or else with this id.
@@ -109,18 +161,34 @@ pub fn find_topic<'a>(point: &'a Point, name: &str) -> Option<&'a SavedTopic> {
     point.topic(name).or_else(by_id).filter(|topic| !topic.is_internal)
 }
 
-/// The first missing part that the restore needs.
-pub fn first_missing(point: &Point, request: &v1::RestoreBackupRequest) -> Option<String> {
-    let is_whole = request.topics.is_empty();
+/// The topics of a point that the restore needs.
+fn needed_topics<'a>(
+    point: &'a Point,
+    request: &'a v1::RestoreBackupRequest,
+) -> impl Iterator<Item = &'a SavedTopic> {
     let chosen = Vec::from_iter(request.topics.iter().filter_map(|name| Some(find_topic(point, name)?.id)));
-    let is_needed = |topic: &&SavedTopic| {
-        let is_excepted = request.except_topics.iter().any(|name| name == topic.name.as_str());
+    point.topics.iter().filter(move |topic| {
         if topic.is_internal {
             return !(request.without_groups && topic.name.as_str() == OFFSETS_TOPIC);
         }
-        chosen.contains(&topic.id) || (is_whole && !is_excepted)
-    };
-    let partition = point.topics.iter().filter(is_needed).flat_map(SavedTopic::missing).next();
+        let is_excepted = request.except_topics.iter().any(|name| name == topic.name.as_str());
+        chosen.contains(&topic.id) || (request.topics.is_empty() && !is_excepted)
+    })
+}
+
+/// The records that the restore would lack, although an earlier point has them.
+pub fn needed_losses<'a>(
+    point: &'a Point,
+    request: &'a v1::RestoreBackupRequest,
+) -> impl Iterator<Item = &'a Loss> {
+    let needed = BTreeSet::from_iter(needed_topics(point, request).map(|topic| topic.id));
+    point.losses.iter().filter(move |loss| needed.contains(&loss.topic_id))
+}
+
+/// The first missing part that the restore needs.
+pub fn first_missing(point: &Point, request: &v1::RestoreBackupRequest) -> Option<String> {
+    let is_whole = request.topics.is_empty();
+    let partition = needed_topics(point, request).flat_map(SavedTopic::missing).next();
     let lacks_access = is_whole && !request.without_access && point.access.is_none();
     partition
         .map(|(name, reason)| format!("{name}: {reason}"))

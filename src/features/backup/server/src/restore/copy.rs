@@ -5,7 +5,8 @@
 
 use super::RETRY_PAUSE;
 use super::progress::{Leadership, LocalProgress, RestoreFailure};
-use super::source::{RestoreSource, first_epoch};
+use super::room::Room;
+use super::source::{RestoreSource, first_epoch, unreadable};
 use crate::Backups;
 use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
@@ -13,17 +14,16 @@ use futures_util::{StreamExt, TryStreamExt};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_backup_format::groups::SavedShard;
-use thalweg_backup_format::transactions::SavedTransactions;
-use thalweg_backup_format::{ExtentError, SavedPartition, SavedTopic, batches};
+use thalweg_backup_format::{Extent, SavedPartition, SavedTopic, batches};
 use thalweg_cluster_logs::local::partitions::Partition;
 use thalweg_partition::copy;
 use thalweg_proto::ApiError;
 use thalweg_runtime::blocking;
-use thalweg_transaction_rules::ProducerIdentity;
-use thalweg_types::internal_topics::OFFSETS_TOPIC;
-use thalweg_types::transaction::{EndMarker, UNKNOWN_MARKER};
-use thalweg_types::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, TopicPartition};
+use thalweg_state_transfer::{Cut, OpenTransaction, StateRecord};
+use thalweg_types::batch::{BatchBuilder, ProducerStamp, empty_batch, placed};
+use thalweg_types::compression::Compression;
+use thalweg_types::transaction::{EndMarker, Outcome, UNKNOWN_MARKER};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, ProducerEpoch};
 use tokio::time::Instant;
 
 /// How many partitions are copied at the same time.
@@ -32,6 +32,10 @@ const PARALLEL_PARTITIONS: usize = 8;
 const PARALLEL_DOWNLOADS: usize = 16;
 /// How long a copy waits for the replicas before other partitions get their turn.
 const COMMIT_TIME: Duration = Duration::from_secs(20);
+/// The size at which a batch of closing records is full.
+const CLOSING_BATCH_BYTES: usize = 512 << 10;
+/// The most offsets that one empty batch stands for.
+const MAX_EMPTY_OFFSETS: i64 = 1 << 30;
 /// The time between two searches for partitions that need a copy.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -70,6 +74,7 @@ pub async fn copy_all(backups: &Backups, source: &RestoreSource, progress: &Loca
                 let subject = subject(&partition);
                 let result = copy_one(backups, source, progress, partition, leadership, downloads).await;
                 let is_done = result.is_ok();
+                progress.set_skipped(source.skipped());
                 progress.report(&subject, result.err().flatten());
                 (leadership, is_done)
             });
@@ -122,8 +127,7 @@ async fn copy_one(
         partition.leading().ok_or(None)?;
         tokio::time::sleep(SEARCH_INTERVAL).await;
     }
-    let saved_at = TopicPartition::new(topic.name.clone(), index);
-    let copy = Copy { backups, source, partition, epoch, topic, saved, saved_at };
+    let copy = Copy { backups, source, partition, epoch, topic, saved, index };
     let position = copy.partition.log().position();
     if position.last_epoch > Some(first_epoch(saved)) {
         // Clients have written to it: see `ClusterProgress::has_ended_before`.
@@ -134,10 +138,11 @@ async fn copy_one(
         return Err(Some(RestoreFailure::permanent(message)));
     }
     copy.append_extents(downloads, |bytes| progress.set_bytes(leadership, bytes)).await?;
-    if topic.is_internal && topic.name.as_str() == OFFSETS_TOPIC {
-        copy.close_groups().await?;
-    } else {
+    let closing = copy.closing_records().await?;
+    if closing.is_empty() {
         copy.end_transactions().await?;
+    } else {
+        copy.append_closing(closing).await?;
     }
     copy.committed(copy.end()).await?;
     if copy.partition.log_start() < saved.start {
@@ -155,8 +160,7 @@ struct Copy<'a> {
     epoch: LeaderEpoch,
     topic: &'a SavedTopic,
     saved: &'a SavedPartition,
-    /// The partition with the name that its topic has in the point.
-    saved_at: TopicPartition,
+    index: PartitionId,
 }
 
 impl Copy<'_> {
@@ -172,78 +176,150 @@ impl Copy<'_> {
     /// Appends the saved batches that the log lacks. Tells `progress` the bytes that it has.
     async fn append_extents(&self, downloads: usize, progress: impl Fn(u64)) -> CopyResult {
         let extents = &self.saved.extents;
-        let (present, missing) =
-            extents.split_at(extents.partition_point(|extent| extent.last.end <= self.end()));
+        // Only a download shows which extents an earlier leader has left out.
+        let done = if self.source.spec.skips_lost_records { Offset::ZERO } else { self.end() };
+        let (present, missing) = extents.split_at(extents.partition_point(|extent| extent.last.end <= done));
         let mut bytes: u64 = present.iter().map(|extent| u64::from(extent.len)).sum();
         progress(bytes);
-        let mut reads = self.source.series.read_all(missing.to_vec(), downloads);
-        while let Some((extent, read)) = reads.try_next().await.map_err(|error| self.unreadable(&error))? {
-            let damaged = || self.unreadable(&self.source.series.damaged(&extent));
+        let mut reads = self.source.read_extents(self.topic.name.as_str(), self.index, missing, downloads);
+        for extent in missing {
+            let read = reads.try_next().await.map_err(RestoreFailure::from)?.flatten();
             let before = self.end();
-            let mut batches = batches::from_offset(&read, before);
-            if self.has_other_producers() {
-                let changed = blocking::run(move || batches::with_other_producers(&batches)).await;
-                batches = changed.map_err(|_| None)?.map_err(|_| damaged())?;
+            if before < extent.last.end {
+                self.check_room(extent)?;
+                match read {
+                    Some(read) => self.append_extent(extent, &read).await?,
+                    None => self.skip_extent(extent).await?,
+                }
+                // The followers copy this extent while the next one is appended, and fall no further behind.
+                self.committed(before).await?;
             }
-            match self
-                .backups
-                .local
-                .partitions
-                .append_copies(&self.partition, self.epoch, vec![batches])
-                .await
-            {
-                Err(error) if error.code == ErrorCode::CorruptBatch => return Err(damaged()),
-                result => result.map_err(|error| self.failed(error))?,
-            }
-            if self.end() != extent.last.end {
-                return Err(damaged());
-            }
-            // The followers copy this extent while the next one is appended, and fall no further behind.
-            self.committed(before).await?;
             bytes += u64::from(extent.len);
             progress(bytes);
         }
         Ok(())
     }
 
-    /// Appends a marker for each open transaction, the oldest first.
-    async fn end_transactions(&self) -> CopyResult {
-        let open = self.partition.log().open_transactions();
-        if open.is_empty() {
+    /// Other topics may have filled the disk since the restore was checked. They must go on taking writes.
+    fn check_room(&self, extent: &Extent) -> CopyResult {
+        if Room::here(self.backups)
+            .is_none_or(|room| room.for_restore(&self.source.spec) >= extent.len.into())
+        {
             return Ok(());
         }
-        let transactions = self.source.transactions().await?;
+        let me = self.backups.context.me;
+        let message = format!("{} waits for disk space on broker {me}", self.partition.topic_partition());
+        Err(Some(RestoreFailure::transient(message)))
+    }
+
+    async fn append_extent(&self, extent: &Extent, read: &Bytes) -> CopyResult {
+        let damaged = || {
+            let error = self.source.series.damaged(extent);
+            Some(RestoreFailure::from(unreadable(self.topic.name.as_str(), self.index, &error)))
+        };
+        let mut batches = batches::from_offset(read, self.end());
+        if self.has_other_producers() {
+            let changed = blocking::run(move || batches::with_other_producers(&batches)).await;
+            batches = changed.map_err(|_| None)?.map_err(|_| damaged())?;
+        }
+        match self.backups.local.partitions.append_copies(&self.partition, self.epoch, vec![batches]).await {
+            Err(error) if error.code == ErrorCode::CorruptBatch => return Err(damaged()),
+            result => result.map_err(|error| self.failed(error))?,
+        }
+        if self.end() == extent.last.end { Ok(()) } else { Err(damaged()) }
+    }
+
+    /// Fills the offsets of a lost extent. It may have had the markers of open transactions, so these are aborted.
+    /// Otherwise a later commit could bring back aborted records.
+    async fn skip_extent(&self, extent: &Extent) -> CopyResult {
+        let epoch = extent.last.leader_epoch;
+        let mut next = self.end();
+        let mut batches = Vec::new();
+        for producer in self.partition.log().open_transactions() {
+            let Some(first) = producer.current_txn_first_offset else { continue };
+            if next == extent.last.end {
+                break;
+            }
+            let marker = EndMarker {
+                producer_id: producer.producer_id,
+                producer_epoch: producer.producer_epoch,
+                outcome: Outcome::Abort,
+                coordinator_epoch: producer.coordinator_epoch,
+                keeps_epoch: true,
+                began_after: None,
+            };
+            batches.push(placed(&marker.encode(self.source.spec.begun_at), next, epoch));
+            next = next.advance(1);
+            let at = format!("{}-{}", self.topic.name, self.index);
+            self.source.note_skipped(format!(
+                "{at}: the transaction from offset {first} on is aborted, because its end may be lost"
+            ));
+        }
+        while next < extent.last.end {
+            let end = extent.last.end.min(next.advance(MAX_EMPTY_OFFSETS));
+            batches.push(empty_batch(next, end.advance(-1), epoch));
+            next = end;
+        }
+        self.append(batches).await
+    }
+
+    /// Appends a marker for each open transaction, the oldest first.
+    async fn end_transactions(&self) -> CopyResult {
         let mut markers = Vec::new();
-        for (place, producer) in (0..).zip(open) {
+        for (place, producer) in (0..).zip(self.partition.log().open_transactions()) {
             let id = producer.producer_id;
-            let saved_id = if self.has_other_producers() { batches::original_producer(id) } else { id };
-            let who = ProducerIdentity { id: saved_id, epoch: producer.producer_epoch };
-            let last_marker =
-                if producer.may_lack_marker { UNKNOWN_MARKER } else { producer.coordinator_epoch };
+            let open = OpenTransaction {
+                producer_id: if self.has_other_producers() { batches::original_producer(id) } else { id },
+                producer_epoch: producer.producer_epoch,
+                last_marker: if producer.may_lack_marker {
+                    UNKNOWN_MARKER
+                } else {
+                    producer.coordinator_epoch
+                },
+            };
+            let outcome = self.source.outcome(self.topic.name.as_str(), self.index, open).await;
             let marker = EndMarker {
                 producer_id: id,
-                producer_epoch: ProducerEpoch(who.epoch.get().saturating_add(1)),
-                outcome: transactions.outcome(who, &self.saved_at, last_marker),
+                producer_epoch: ProducerEpoch(open.producer_epoch.get().saturating_add(1)),
+                outcome: outcome.map_err(RestoreFailure::from)?,
                 coordinator_epoch: producer.coordinator_epoch,
                 keeps_epoch: false,
                 began_after: None,
             };
             let batch = marker.encode(self.source.spec.begun_at);
-            markers.push(thalweg_types::batch::placed(
-                &batch,
-                self.end().advance(place),
-                first_epoch(self.saved),
-            ));
+            markers.push(placed(&batch, self.end().advance(place), first_epoch(self.saved)));
         }
         self.append(markers).await
     }
 
-    /// Appends the records that end the transactions of a shard's groups, and remove their members.
-    async fn close_groups(&self) -> CopyResult {
-        let shard = closed_shard(self.source, &self.saved_at, self.saved).await?;
-        let all = shard.closing_batches(self.saved.end, first_epoch(self.saved), self.source.spec.begun_at);
-        let end = self.end();
-        self.append(all.iter().map(|batch| batches::from_offset(batch, end)).collect()).await
+    /// The records that the features add to the log of an internal topic. They end its transactions too.
+    async fn closing_records(&self) -> CopyResult<Vec<StateRecord>> {
+        let mut records = Vec::new();
+        for state in Vec::from_iter(self.backups.states.in_log(self.topic.name.as_str())) {
+            records
+                .extend(state.closing_records(self.source, self.index).await.map_err(RestoreFailure::from)?);
+        }
+        Ok(records)
+    }
+
+    /// Appends those of the closing records that the log lacks.
+    async fn append_closing(&self, records: Vec<StateRecord>) -> CopyResult {
+        let mut records = records.into_iter().peekable();
+        let mut all = Vec::new();
+        let mut next = self.saved.end;
+        while records.peek().is_some() {
+            let mut batch = BatchBuilder::new(Compression::None, CLOSING_BATCH_BYTES);
+            while let Some((key, value)) =
+                records.next_if(|_| batch.is_empty() || batch.len() < CLOSING_BATCH_BYTES)
+            {
+                batch.append(self.source.spec.begun_at, Some(&key), value.as_deref(), &[]);
+            }
+            let count = batch.record_count();
+            let batch = placed(&batch.finish(ProducerStamp::NONE), next, first_epoch(self.saved));
+            all.push(batches::from_offset(&batch, self.end()));
+            next = next.advance(count.into());
+        }
+        self.append(all).await
     }
 
     async fn append(&self, mut batches: Vec<Bytes>) -> CopyResult {
@@ -267,26 +343,8 @@ impl Copy<'_> {
         }
     }
 
-    fn unreadable(&self, error: &ExtentError) -> Option<RestoreFailure> {
-        Some(RestoreFailure::of_extent(&self.saved_at, error))
-    }
-
     fn failed(&self, error: ApiError) -> Option<RestoreFailure> {
         let message = format!("{}: {}", self.partition.topic_partition(), error.message);
         (error.code != ErrorCode::NotLeader).then(|| RestoreFailure::transient(message))
     }
-}
-
-/// A saved shard of `__consumer_offsets`, as the restore leaves it.
-pub async fn closed_shard(
-    source: &RestoreSource,
-    at: &TopicPartition,
-    saved: &SavedPartition,
-) -> Result<SavedShard, RestoreFailure> {
-    let loaded = SavedShard::load(&source.series, saved).await;
-    let mut shard = loaded.map_err(|error| RestoreFailure::of_extent(at, &error))?;
-    let none = SavedTransactions::default();
-    let transactions = if shard.has_pending_offsets() { source.transactions().await? } else { &none };
-    shard.close(at, &source.point, transactions, source.spec.begun_at);
-    Ok(shard)
 }

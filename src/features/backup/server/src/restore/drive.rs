@@ -1,20 +1,22 @@
-//! The elected broker's part of a restore: it creates the topics, waits for the copies, and finishes.
+//! The elected broker's part of a restore: it creates the topics, waits for the copies, brings back the
+//! other state, and finishes.
 
+use super::RETRY_PAUSE;
 use super::progress::{self, ClusterProgress, LocalProgress, RestoreFailure};
 use super::source::{RestoreSource, TargetTopic, first_epoch};
-use super::{RETRY_PAUSE, offsets};
 use crate::Backups;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Duration;
 use thalweg_backup_format::SavedPartition;
+use thalweg_cluster_logs::api::stable_hash;
 use thalweg_cluster_logs::problems::ProblemKind;
 use thalweg_cluster_tasks::{DEFAULT_TOLERANCE, Demand, TaskSpec};
 use thalweg_metadata::backup::{BackupChange, RestoreScope, RestoreStep, Restoring};
 use thalweg_metadata::command::{CreateTopic, PlacementSpec};
+use thalweg_state_transfer::Mode;
 use thalweg_types::successor::REPLACED_BY;
-use thalweg_types::{ErrorCode, Retriable};
 
 /// The time between two looks at the copies.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -48,7 +50,8 @@ async fn advance(backups: &Backups, id: u64, source: Option<&RestoreSource>) -> 
     let finish = |warnings| {
         take_step(backups, id, RestoreStep::Finish { leader_epochs: image.restoring_epochs(), warnings })
     };
-    let ClusterProgress { described, has_ended_before } = progress::of_cluster(backups, &image, id).await;
+    let ClusterProgress { described, has_ended_before, mut skipped } =
+        progress::of_cluster(backups, &image, id).await;
     if has_ended_before {
         return finish(Vec::new()).await;
     }
@@ -60,19 +63,14 @@ async fn advance(backups: &Backups, id: u64, source: Option<&RestoreSource>) -> 
             Vec::from_iter(missing.iter().map(|target| take_step(backups, id, add_topic(target))));
         return stream::iter(additions).buffer_unordered(PARALLEL_CHANGES).try_collect().await;
     }
-    let mut warnings = Vec::new();
-    match &source.spec.scope {
-        RestoreScope::Cluster { with_access: true, .. } => {
-            for (index, changes) in (0..).zip(source.point.access.iter().flatten()) {
-                take_step(backups, id, RestoreStep::AddAccess { index, changes: changes.clone() }).await?;
-            }
+    if let RestoreScope::Cluster { with_access: true, .. } = source.spec.scope {
+        for (index, changes) in (0..).zip(source.point.access.iter().flatten()) {
+            take_step(backups, id, RestoreStep::AddAccess { index, changes: changes.clone() }).await?;
         }
-        RestoreScope::Topics(_) if source.spec.with_groups => {
-            warnings = offsets::restore(backups, source).await?
-        }
-        RestoreScope::Cluster { .. } | RestoreScope::Topics(_) => {}
     }
-    finish(warnings).await?;
+    source.transfer_state(backups, Mode::Apply).await?;
+    skipped.extend(source.skipped());
+    finish(skipped.into_iter().collect()).await?;
     tracing::info!(point = %source.key.id, cluster = source.series.cluster_id, "the restore has finished");
     Ok(())
 }
@@ -82,8 +80,6 @@ pub fn add_topic(target: &TargetTopic<'_>) -> RestoreStep {
     let saved = target.saved;
     let mut overrides = saved.overrides.clone();
     if target.is_renamed() {
-        // The queues read the original, so the copy would keep its records for ever.
-        overrides.remove("retention.queues");
         // A mirror has replaced only the original.
         overrides.remove(REPLACED_BY);
     }
@@ -94,7 +90,8 @@ pub fn add_topic(target: &TargetTopic<'_>) -> RestoreStep {
             id: target.id,
             placement: PlacementSpec::Counts { partitions, replication_factor: target.replication_factor },
             overrides,
-            seed: rand::random(),
+            // The check of the free space has placed the replicas with the same seed.
+            seed: stable_hash(&[&target.id.0]),
             internal: saved.is_internal,
         },
         restoring: Restoring {
@@ -106,10 +103,5 @@ pub fn add_topic(target: &TargetTopic<'_>) -> RestoreStep {
 }
 
 async fn take_step(backups: &Backups, id: u64, step: RestoreStep) -> Result<(), RestoreFailure> {
-    backups.change(BackupChange::Step(id, step)).await.map_err(|error| {
-        // A broker that is down for a moment makes the replication factor too high.
-        let is_lasting =
-            error.retriable() == Retriable::No && error.code != ErrorCode::InvalidReplicationFactor;
-        RestoreFailure { message: error.message, is_lasting }
-    })
+    Ok(backups.change(BackupChange::Step(id, step)).await?)
 }

@@ -9,7 +9,6 @@ use futures_util::TryStreamExt;
 use std::time::Duration;
 use thalweg_cluster_logs::local::partitions::Partition;
 use thalweg_partition::copy;
-use thalweg_types::TopicPartition;
 
 /// The time between two searches for new replicas.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
@@ -24,7 +23,10 @@ pub async fn restore_all(backups: &Backups, source: &RestoreSource, progress: &L
             let at = (partition.topic_id(), partition.topic_partition().partition);
             if partition.role().settings.is_restoring && !progress.has_ids(at) {
                 match restore(backups, source, &partition).await {
-                    Ok(()) => progress.set_has_ids(at),
+                    Ok(()) => {
+                        progress.set_skipped(source.skipped());
+                        progress.set_has_ids(at);
+                    }
                     Err(error) => failure = Some(error),
                 }
             }
@@ -49,13 +51,9 @@ async fn restore(
     if !saved.has_message_ids {
         return Ok(());
     }
-    let reads = source.series.read_all(saved.id_extents.clone(), PARALLEL_DOWNLOADS);
-    let saved_at = TopicPartition::new(topic.name.clone(), partition.topic_partition().partition);
-    let deleted: Vec<_> = reads
-        .map_ok(|(_, bytes)| bytes)
-        .try_collect()
-        .await
-        .map_err(|error| RestoreFailure::of_extent(&saved_at, &error))?;
+    let index = partition.topic_partition().partition;
+    let reads = source.read_extents(topic.name.as_str(), index, &saved.id_extents, PARALLEL_DOWNLOADS);
+    let deleted = Vec::from_iter(reads.try_collect::<Vec<_>>().await?.into_iter().flatten());
     let restored = copy::restore_message_ids(partition, saved.end, &deleted).await;
     restored.map_err(|error| {
         RestoreFailure::transient(format!("{}: {}", partition.topic_partition(), error.message))

@@ -1,19 +1,23 @@
 //! Restores a cluster or some topics from a point. The metadata says what is left to do, so any broker can continue.
 
+mod checks;
 mod choose;
 mod copy;
 mod drive;
 mod message_ids;
-mod offsets;
 mod plan;
 mod progress;
+mod room;
 mod source;
+mod transactions;
 mod warnings;
 
 pub use plan::begin;
 pub use progress::{BrokerProgress, describe, progress_here, state};
+pub use room::Room;
 
 use crate::Backups;
+use crate::take::LOSSES_SUBJECT;
 use parking_lot::Mutex;
 use progress::LocalProgress;
 use source::RestoreSource;
@@ -48,7 +52,8 @@ pub async fn watch(backups: &Backups) {
             _ = wait_for_image(&backups.context, has_ended) => {}
         }
         *backups.restoring.0.lock() = None;
-        backups.context.problems.clear_except(ProblemKind::Backup, is_task_subject);
+        let is_of_points = |subject: &str| is_task_subject(subject) || subject == LOSSES_SUBJECT;
+        backups.context.problems.clear_except(ProblemKind::Backup, is_of_points);
     }
 }
 

@@ -1,29 +1,27 @@
 //! Checks the request for a restore, and begins it. Nothing changes before all checks have passed.
 
+use super::checks::{check_brokers, check_consent, check_metadata, check_objects};
 use super::choose::{Chosen, choose, find_topic};
-use super::drive::add_topic;
 use super::progress::RestoreFailure;
 use super::source::RestoreSource;
 use super::warnings::warnings;
-use crate::{Backups, count, peer};
-use futures_util::future::join_all;
+use crate::{Backups, count};
 use std::collections::BTreeSet;
-use thalweg_backup_format::select::{invalid, storage_error};
-use thalweg_backup_format::{Point, SavedTopic, listing};
+use thalweg_backup_format::select::invalid;
+use thalweg_backup_format::{Point, listing};
 use thalweg_cluster_logs::api::stable_hash;
+use thalweg_metadata::MetadataImage;
 use thalweg_metadata::backup::{
     BackupChange, ChosenTopic, MAX_NAMED_TOPICS, RestoreEnd, RestoreScope, RestoreSpec,
 };
-use thalweg_metadata::{Command, MetadataImage, dry_run};
 use thalweg_proto::{ApiError, v1};
-use thalweg_types::internal_topics::{OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, is_reserved};
-use thalweg_types::{ErrorCode, TopicId, TopicName, TopicPartition};
+use thalweg_state_transfer::Mode;
+use thalweg_types::internal_topics::{OFFSETS_TOPIC, is_reserved};
+use thalweg_types::{ErrorCode, TopicId, TopicName};
 use tonic_prost::prost::Message;
 
 /// The most topics that a response describes.
 const MAX_DESCRIBED: usize = 10_000;
-/// The most lost extents that an error names.
-const MAX_NAMED_LOSSES: usize = 10;
 
 /// Serves RestoreBackup.
 pub async fn begin(
@@ -35,18 +33,18 @@ pub async fn begin(
     if let Some(restore) = image.running_restore() {
         return join(backups, &restore.spec, &request, &image).await;
     }
-    let chosen = choose(backups, &request).await?;
+    let chosen = choose(backups, &request, &image).await?;
     let spec = specify(backups, &request, &chosen, &image)?;
-    let Chosen { series, key, point, newer_partial } = chosen;
+    let Chosen { series, key, point, passed_over } = chosen;
     let source = RestoreSource::new(spec, series, key, point);
-    check_metadata(&source, &image)
+    let trial = check_metadata(&source, &image)
         .map_err(|error| finished_before(&source.spec, &image).unwrap_or(error))?;
-    check_brokers(backups, &source, &image).await?;
-    check_objects(&source).await?;
+    check_consent(&source, &request, &image)?;
+    check_brokers(backups, &source, &image, &trial).await?;
+    let lost = check_objects(&source).await?;
+    source.transfer_state(backups, Mode::Check).await?;
     let mut warnings = warnings(backups, &source, &request, &image);
-    if newer_partial > 0 {
-        warnings.push(format!("newer points are not used, because they are partial: {newer_partial}"));
-    }
+    warnings.extend(passed_over.into_iter().chain(lost));
     if !request.validate_only {
         backups.change(BackupChange::BeginRestore(source.spec.clone())).await?;
         tracing::info!(point = %key.id, cluster = source.series.cluster_id, "a restore begins");
@@ -66,7 +64,7 @@ async fn join(
         loaded.map_err(|RestoreFailure { message, .. }| ApiError::new(ErrorCode::StorageError, message))?;
     // A relative time gives another request each time.
     let is_same = running.request_hash == hash(request)
-        || choose(backups, request)
+        || choose(backups, request, image)
             .await
             .is_ok_and(|chosen| running.resolved_hash == resolved_hash(request, &chosen));
     if !is_same {
@@ -108,11 +106,12 @@ fn check_request(request: &v1::RestoreBackupRequest) -> Result<(), ApiError> {
     if let Some(name) = request.topics.iter().chain(&request.except_topics).find(|name| is_reserved(name)) {
         return Err(invalid("topics", format!("{name} is internal, and cannot be chosen or left out")));
     }
-    if !is_whole && (!request.except_topics.is_empty() || request.without_access) {
-        return Err(invalid(
-            "topics",
-            "except_topics and without_access are for a restore of the whole cluster",
-        ));
+    if !is_whole && (!request.except_topics.is_empty() || request.without_access || request.with_access) {
+        let message = "except_topics, with_access and without_access are for a restore of the whole cluster";
+        return Err(invalid("topics", message));
+    }
+    if request.with_access && request.without_access {
+        return Err(invalid("with_access", "with_access and without_access exclude each other"));
     }
     if is_whole && request.without_schemas {
         return Err(invalid("without_schemas", "without_schemas is for a restore of chosen topics"));
@@ -140,9 +139,7 @@ fn specify(
     let scope = if request.topics.is_empty() {
         whole_scope(request, &chosen.point)?
     } else {
-        let mut topics = chosen_topics(request, &chosen.point)?;
-        topics.extend(registry_to_restore(request, chosen, image)?);
-        RestoreScope::Topics(topics)
+        RestoreScope::Topics(chosen_topics(request, &chosen.point)?)
     };
     let brokers = image.brokers().filter(|broker| !broker.draining).count();
     let own_internal = image.topic(OFFSETS_TOPIC).map_or(1, |topic| topic.replication_factor());
@@ -157,6 +154,8 @@ fn specify(
         source_cluster: chosen.series.cluster_id.clone(),
         scope,
         with_groups: !request.without_groups,
+        without_schemas: request.without_schemas,
+        skips_lost_records: request.allow_partial,
         min_internal_replicas: request.replication_factor.unwrap_or(number(own_internal)),
         min_replicas: request.replication_factor.unwrap_or(1),
         max_replicas: request.replication_factor.unwrap_or(number(brokers)),
@@ -198,104 +197,6 @@ fn chosen_topics(request: &v1::RestoreBackupRequest, point: &Point) -> Result<Ve
         topics.push(ChosenTopic { source: saved.id, id: TopicId(rand::random()), name });
     }
     Ok(topics)
-}
-
-/// The point's registry, if this cluster has none. Fails if the ids in the records may name other schemas here.
-fn registry_to_restore(
-    request: &v1::RestoreBackupRequest,
-    chosen: &Chosen,
-    image: &MetadataImage,
-) -> Result<Option<ChosenTopic>, ApiError> {
-    let Some(saved) = chosen.point.internal_topic(SCHEMAS_TOPIC).filter(|_| !request.without_schemas) else {
-        return Ok(None);
-    };
-    match image.topic(SCHEMAS_TOPIC) {
-        None => Ok(Some(ChosenTopic { source: saved.id, id: saved.id, name: saved.name.clone() })),
-        Some(own) if own.id == saved.id => Ok(None),
-        Some(_) => {
-            let message =
-                "this cluster has another schema registry, so the ids in the records may name other schemas";
-            Err(ApiError::new(ErrorCode::PolicyViolation, message).with_field("without_schemas"))
-        }
-    }
-}
-
-/// Applies the restore's first steps to a copy of the metadata.
-fn check_metadata(source: &RestoreSource, image: &MetadataImage) -> Result<(), ApiError> {
-    let (_, mut trial) = dry_run(image, &Command::Backup(BackupChange::BeginRestore(source.spec.clone())))?;
-    for target in source.targets() {
-        let step = Command::Backup(BackupChange::Step(source.spec.id, add_topic(&target)));
-        let (_, next) = dry_run(&trial, &step).map_err(|refusal| {
-            let error = ApiError::from(refusal);
-            ApiError { message: format!("topic {}: {}", target.name, error.message), ..error }
-        })?;
-        trial = next;
-    }
-    Ok(())
-}
-
-/// Checks that the brokers can read the point. A whole restore keeps the topics' ids, so no broker may have
-/// earlier logs with these.
-async fn check_brokers(
-    backups: &Backups,
-    source: &RestoreSource,
-    image: &MetadataImage,
-) -> Result<(), ApiError> {
-    let keeps_ids = source.targets().iter().any(|target| target.id == target.saved.id);
-    let refused = |message: String| Err(ApiError::new(ErrorCode::PolicyViolation, message));
-    if let Some(down) = image.brokers().find(|broker| broker.fenced && keeps_ids) {
-        return refused(format!("broker {} is down; start it, or unregister it", down.id));
-    }
-    let brokers = Vec::from_iter(image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id));
-    let pings = join_all(brokers.iter().map(|broker| peer::ping(backups, *broker, image.version()))).await;
-    let location = &*source.series.store.location;
-    for (broker, stores) in brokers.into_iter().zip(pings) {
-        if !stores?.read.iter().any(|read| read == location) {
-            return refused(format!(
-                "broker {broker} does not have {location} as --backup or --restore-from"
-            ));
-        }
-    }
-    if keeps_ids {
-        let set_aside = backups.local.set_aside_topics().await;
-        let is_set_aside = |topic: &&SavedTopic| set_aside.contains_key(topic.name.as_str());
-        if let Some(topic) = source.point.topics.iter().find(is_set_aside) {
-            return refused(format!(
-                "the brokers have set aside data of {}, which may be newer; see: thalweg cluster set-aside",
-                topic.name
-            ));
-        }
-    }
-    Ok(())
-}
-
-/// Checks that the store lists every object that the restore reads.
-async fn check_objects(source: &RestoreSource) -> Result<(), ApiError> {
-    let sizes = source.series.object_sizes().await.map_err(storage_error)?;
-    let mut needed = Vec::from_iter(source.targets().iter().map(|target| target.saved));
-    needed.extend(source.point.internal_topic(TRANSACTIONS_TOPIC));
-    if source.spec.with_groups {
-        needed.extend(source.point.internal_topic(OFFSETS_TOPIC));
-    }
-    needed.sort_by_key(|topic| topic.name.as_str());
-    needed.dedup_by_key(|topic| topic.id);
-    let mut lost = Vec::new();
-    for topic in needed {
-        for (index, partition) in topic.partitions() {
-            let at = TopicPartition::new(topic.name.clone(), index);
-            lost.extend(source.series.lost(partition, &sizes).map(|(_, error)| (at.clone(), error)));
-        }
-    }
-    if lost.is_empty() {
-        return Ok(());
-    }
-    let mut named =
-        Vec::from_iter(lost.iter().take(MAX_NAMED_LOSSES).map(|(at, error)| format!("{at}, {error}")));
-    if lost.len() > named.len() {
-        named.push(format!("and {} more", lost.len() - named.len()));
-    }
-    let message = format!("point {} has lost records: {}", source.key.id, named.join("; "));
-    Err(ApiError::new(ErrorCode::PolicyViolation, message).with_field("objects"))
 }
 
 fn describe(

@@ -6,13 +6,12 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use thalweg_backup_format::ExtentError;
 use thalweg_cluster_logs::local::partitions::Partition;
 use thalweg_cluster_logs::problems::{ProblemKind, Problems};
 use thalweg_metadata::MetadataImage;
 use thalweg_metadata::backup::RestoreEnd;
 use thalweg_proto::{ApiError, v1};
-use thalweg_types::{LeaderEpoch, PartitionId, TopicId, TopicPartition};
+use thalweg_types::{ErrorCode, LeaderEpoch, PartitionId, Retriable, TopicId};
 
 /// The most failures that a broker remembers, and that a description has.
 const MAX_FAILURES: usize = 100;
@@ -36,10 +35,14 @@ impl RestoreFailure {
     pub fn transient(message: String) -> RestoreFailure {
         RestoreFailure { message, is_lasting: false }
     }
+}
 
-    /// The failure of saved records. `at` has the name that their topic has in the point.
-    pub fn of_extent(at: &TopicPartition, error: &ExtentError) -> RestoreFailure {
-        RestoreFailure { message: format!("{at}, {error}"), is_lasting: error.is_lasting() }
+impl From<ApiError> for RestoreFailure {
+    fn from(error: ApiError) -> RestoreFailure {
+        // A broker that is down for a moment makes the replication factor too high.
+        let is_lasting =
+            error.retriable() == Retriable::No && error.code != ErrorCode::InvalidReplicationFactor;
+        RestoreFailure { message: error.message, is_lasting }
     }
 }
 
@@ -56,6 +59,9 @@ pub struct BrokerProgress {
     bytes: BTreeMap<Leadership, u64>,
     /// The present failures, by what has failed.
     failures: BTreeMap<String, RestoreFailure>,
+    /// What it has left out.
+    #[serde(default)]
+    skipped: BTreeSet<String>,
 }
 
 /// The progress of this broker in one restore.
@@ -88,6 +94,11 @@ impl LocalProgress {
 
     pub fn set_bytes(&self, leadership: Leadership, bytes: u64) {
         self.state.lock().bytes.insert(leadership, bytes);
+    }
+
+    /// Call it before the work that has left these things out counts as done.
+    pub fn set_skipped(&self, skipped: BTreeSet<String>) {
+        self.state.lock().skipped = skipped;
     }
 
     /// Notes that the work on `subject` has failed, or with `None` that it has not.
@@ -131,6 +142,8 @@ pub struct ClusterProgress {
     pub described: v1::DescribeRestoreResponse,
     /// Whether clients have used the topics. The controllers were then restored to a moment during the restore.
     pub has_ended_before: bool,
+    /// What the brokers have left out.
+    pub skipped: BTreeSet<String>,
 }
 
 /// Asks all brokers about the restore that runs in `image`. Only what the present leaders have done counts.
@@ -175,7 +188,11 @@ pub async fn of_cluster(backups: &Backups, image: &MetadataImage, restore_id: u6
     response.failures = failures
         .map(|RestoreFailure { message, is_lasting }| v1::RestoreFailure { message, is_lasting })
         .collect();
-    ClusterProgress { described: response, has_ended_before: of_broker.values().any(|one| one.has_writes) }
+    ClusterProgress {
+        described: response,
+        has_ended_before: of_broker.values().any(|one| one.has_writes),
+        skipped: of_broker.into_values().flat_map(|one| one.skipped).collect(),
+    }
 }
 
 /// Serves DescribeRestore.

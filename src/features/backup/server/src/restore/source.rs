@@ -1,17 +1,32 @@
 //! [`RestoreSource`]: the point of a restore, and the topics that the restore makes of it.
 
 use super::progress::RestoreFailure;
+use super::transactions::SavedTransactions;
 use crate::Backups;
-use std::collections::BTreeMap;
-use thalweg_backup_format::transactions::SavedTransactions;
-use thalweg_backup_format::{Point, PointKey, SavedPartition, SavedTopic, Series, TierError};
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt, TryStreamExt};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
+use thalweg_backup_format::{
+    Extent, ExtentError, Point, PointKey, SavedPartition, SavedTopic, Series, TierError,
+};
+use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::local::partitions::Partition;
 use thalweg_metadata::MetadataImage;
-use thalweg_metadata::backup::{RestoreScope, RestoreSpec};
+use thalweg_metadata::backup::{MAX_RESTORE_WARNINGS, RestoreScope, RestoreSpec};
 use thalweg_metadata::recovery::SKIPPED_EPOCHS;
+use thalweg_proto::ApiError;
+use thalweg_state_transfer::{Cut, Mode, OpenTransaction, StateKind, TopicCopy};
+use thalweg_types::access::{AccessChange, AccessRule};
 use thalweg_types::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
-use thalweg_types::{LeaderEpoch, TopicId, TopicName};
+use thalweg_types::transaction::Outcome;
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicName};
 use tokio::sync::OnceCell;
+
+/// How many extents of an internal partition are downloaded at the same time.
+const PARALLEL_READS: usize = 4;
 
 /// A restore with its point.
 pub struct RestoreSource {
@@ -22,6 +37,8 @@ pub struct RestoreSource {
     /// The index of each topic in the point.
     indexes: BTreeMap<TopicId, usize>,
     transactions: OnceCell<SavedTransactions>,
+    /// What this broker has left out, because its objects are lost or damaged. One sentence each.
+    skipped: Mutex<BTreeSet<String>>,
 }
 
 /// A topic that a restore creates.
@@ -42,7 +59,15 @@ impl TargetTopic<'_> {
 impl RestoreSource {
     pub fn new(spec: RestoreSpec, series: Series, key: PointKey, point: Point) -> RestoreSource {
         let indexes = point.topics.iter().enumerate().map(|(index, topic)| (topic.id, index)).collect();
-        RestoreSource { spec, series, key, point, indexes, transactions: OnceCell::new() }
+        RestoreSource {
+            spec,
+            series,
+            key,
+            point,
+            indexes,
+            transactions: OnceCell::new(),
+            skipped: Mutex::default(),
+        }
     }
 
     /// Reads the point from the first store that has it.
@@ -108,13 +133,124 @@ impl RestoreSource {
         }
     }
 
-    /// The decisions about the point's open transactions. They are read at the first call.
-    pub async fn transactions(&self) -> Result<&SavedTransactions, RestoreFailure> {
-        let load = || SavedTransactions::load(&self.series, &self.point);
-        self.transactions
-            .get_or_try_init(load)
-            .await
-            .map_err(|(at, error)| RestoreFailure::of_extent(&at, &error))
+    /// The kinds of state that the features import. A restore of the whole cluster brings back their logs instead.
+    pub fn imported_kinds(&self) -> Vec<StateKind> {
+        let RestoreScope::Topics(chosen) = &self.spec.scope else { return Vec::new() };
+        let is_wanted = |kind: &StateKind| match kind {
+            StateKind::Groups | StateKind::Queues => self.spec.with_groups,
+            // A restore that 0.11 has begun can have the registry's log among its topics.
+            StateKind::Schemas => {
+                !self.spec.without_schemas
+                    && chosen.iter().all(|topic| Some(topic.name.as_str()) != kind.log())
+            }
+            StateKind::DenyRules | StateKind::DelayedRecords => true,
+        };
+        StateKind::ALL.into_iter().filter(is_wanted).collect()
+    }
+
+    /// Lets the features import the state of the topics, or check that they could.
+    pub async fn transfer_state(&self, backups: &Backups, mode: Mode) -> Result<(), ApiError> {
+        let copy = |target: &TargetTopic<'_>| TopicCopy {
+            source_name: target.saved.name.clone(),
+            source_id: target.saved.id,
+            name: target.name.clone(),
+            id: target.id,
+            ends: target.saved.partitions.iter().map(|partition| partition.end).collect(),
+        };
+        let topics =
+            Vec::from_iter(self.targets().iter().filter(|target| !target.saved.is_internal).map(copy));
+        backups.states.transfer(&self.imported_kinds(), self, &topics, mode).await
+    }
+
+    /// Reads extents of a saved partition in their order. One that the restore leaves out has no bytes.
+    pub fn read_extents<'a>(
+        &'a self,
+        topic: &'a str,
+        partition: PartitionId,
+        extents: &[Extent],
+        ahead: usize,
+    ) -> BoxStream<'a, Result<Option<Bytes>, ApiError>> {
+        let check = move |read: Result<(Extent, Bytes), ExtentError>| match read {
+            Ok((_, bytes)) => Ok(Some(bytes)),
+            Err(error) if error.cause.is_loss() && self.spec.skips_lost_records => {
+                self.note_skipped(format!("{topic}-{partition}, {error}"));
+                Ok(None)
+            }
+            Err(error) => Err(unreadable(topic, partition, &error)),
+        };
+        self.series.read_all(extents.to_vec(), ahead).map(check).boxed()
+    }
+
+    /// Notes something that the restore has left out.
+    pub fn note_skipped(&self, text: String) {
+        let mut skipped = self.skipped.lock();
+        if skipped.len() < MAX_RESTORE_WARNINGS {
+            skipped.insert(text);
+        }
+    }
+
+    /// What this broker has left out so far.
+    pub fn skipped(&self) -> BTreeSet<String> {
+        self.skipped.lock().clone()
+    }
+}
+
+/// The error for saved records that cannot be read. `topic` is their name in the point.
+pub fn unreadable(topic: &str, partition: PartitionId, error: &ExtentError) -> ApiError {
+    let message = format!("{topic}-{partition}, {error}");
+    if error.is_lasting() {
+        ApiError::new(ErrorCode::PolicyViolation, message).with_field("objects")
+    } else {
+        ApiError::new(ErrorCode::StorageError, message)
+    }
+}
+
+impl Cut for RestoreSource {
+    fn cluster_id(&self) -> &str {
+        &self.series.cluster_id
+    }
+
+    fn restored_at(&self) -> Timestamp {
+        self.spec.begun_at
+    }
+
+    fn access_rules(&self) -> Vec<AccessRule> {
+        let rule = |change: &AccessChange| match change {
+            AccessChange::AddRule(rule) => Some(rule.clone()),
+            _ => None,
+        };
+        self.point.access.iter().flatten().flatten().filter_map(rule).collect()
+    }
+
+    fn shard_count(&self, topic: &str) -> usize {
+        self.point.internal_topic(topic).map_or(0, |topic| topic.partitions.len())
+    }
+
+    fn read<'a>(&'a self, topic: &'a str, shard: PartitionId) -> BoxStream<'a, Result<Bytes, ApiError>> {
+        let saved = self.point.internal_topic(topic).and_then(|topic| topic.partition(shard));
+        let extents = saved.map_or(&[][..], |saved| &saved.extents);
+        self.read_extents(topic, shard, extents, PARALLEL_READS)
+            .try_filter_map(|bytes| ready(Ok(bytes)))
+            .boxed()
+    }
+
+    /// Serves the partitions of all topics. The first call reads the decisions.
+    fn outcome<'a>(
+        &'a self,
+        topic: &'a str,
+        shard: PartitionId,
+        open: OpenTransaction,
+    ) -> CallFuture<'a, Outcome> {
+        Box::pin(async move {
+            let transactions = self.transactions.get_or_try_init(|| SavedTransactions::load(self)).await?;
+            Ok(transactions.outcome(topic, shard, open))
+        })
+    }
+
+    fn early_end(&self, topic: &str, partition: PartitionId) -> Option<(TopicId, Offset)> {
+        let topic = self.point.topic(topic)?;
+        let saved = topic.partition(partition)?;
+        (saved.missing.is_some() || topic.is_excluded).then_some((topic.id, saved.end))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Says what differs from the point after a restore, and what the user should do.
 
-use super::choose::first_missing;
+use super::choose::{first_missing, needed_losses};
 use super::source::{RestoreSource, TargetTopic};
 use crate::Backups;
 use thalweg_backup_format::Point;
@@ -9,7 +9,7 @@ use thalweg_metadata::backup::RestoreScope;
 use thalweg_proto::v1;
 use thalweg_types::access::AccessChange;
 use thalweg_types::config::TopicConfig;
-use thalweg_types::internal_topics::{DELAYED_TOPIC, SCHEMAS_TOPIC};
+use thalweg_types::internal_topics::SCHEMAS_TOPIC;
 
 /// The most topics that one warning names.
 const MAX_NAMED: usize = 5;
@@ -47,26 +47,14 @@ pub fn warnings(
         ),
         of_topics(&targets, lacks_object_store, "tiered, but the brokers have no --object-store"),
     ];
-    if has_access_data(&image.access().parts()) {
-        warnings.push(of_topics(
-            &targets,
-            |target| target.is_renamed(),
-            "the ACLs of the old name, also those that deny, do not apply",
-        ));
-    }
+    warnings.extend(needed_losses(&source.point, request).take(MAX_NAMED).map(|loss| Some(loss.to_string())));
     warnings.extend(request.topics.iter().map(|name| of_generation(&source.point, name, image)));
     let texts = match &source.spec.scope {
         RestoreScope::Cluster { with_access, .. } => vec![
             of_access(&source.point, image).filter(|_| *with_access),
             Some("restart all clients afterwards, because the offsets after the point are used again"),
         ],
-        RestoreScope::Topics(_) => {
-            vec![
-                of_delayed_records(&source.point),
-                of_schemas(source, request, image),
-                of_queues(source, &targets),
-            ]
-        }
+        RestoreScope::Topics(_) => vec![of_schemas(source)],
     };
     warnings.extend(texts.into_iter().map(|text| text.map(str::to_owned)));
     warnings.into_iter().flatten().collect()
@@ -116,31 +104,8 @@ fn of_access(point: &Point, image: &MetadataImage) -> Option<&'static str> {
     )
 }
 
-fn of_queues(source: &RestoreSource, targets: &[TargetTopic<'_>]) -> Option<&'static str> {
-    let keeps_name = targets.iter().any(|target| !target.saved.is_internal && !target.is_renamed());
-    (source.spec.with_groups && keeps_name).then_some(
-        "if a queue reads these topics, it resumes at its first unfinished job, and repeats all later ones",
+fn of_schemas(source: &RestoreSource) -> Option<&'static str> {
+    (source.spec.without_schemas && source.point.internal_topic(SCHEMAS_TOPIC).is_some()).then_some(
+        "the schemas of the point are not added, so records may name schemas that this cluster lacks",
     )
-}
-
-fn of_delayed_records(point: &Point) -> Option<&'static str> {
-    (point.internal_topic(DELAYED_TOPIC)?.bytes() > 0).then_some(
-        "any delayed records that were waiting for these topics return only with the whole cluster",
-    )
-}
-
-fn of_schemas(
-    source: &RestoreSource,
-    request: &v1::RestoreBackupRequest,
-    image: &MetadataImage,
-) -> Option<&'static str> {
-    let saved = source.point.internal_topic(SCHEMAS_TOPIC)?;
-    match image.topic(SCHEMAS_TOPIC).filter(|topic| !topic.is_restoring()) {
-        Some(own) if own.id == saved.id => {
-            Some("the registry stays as it is, so a schema that it has lost or never had does not return")
-        }
-        _ => request.without_schemas.then_some(
-            "the schemas of the point are not added, so records may name schemas that this cluster lacks",
-        ),
-    }
 }

@@ -1,7 +1,8 @@
 //! Notes the ends of all logs at one moment, while all brokers hold their commits.
 
 use super::{CutId, PartitionKey};
-use crate::{Backups, peer};
+use crate::Backups;
+use crate::peer::{self, BrokerState};
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,6 +27,8 @@ pub struct Cut {
     pub brokers: BTreeSet<BrokerId>,
     /// Why the others have not.
     failures: BTreeMap<BrokerId, String>,
+    /// What the brokers have told about themselves before the hold.
+    pub states: BTreeMap<BrokerId, BrokerState>,
     /// A former leader can note a partition too.
     logs: BTreeMap<(PartitionKey, BrokerId), LogState>,
 }
@@ -40,7 +43,7 @@ pub async fn cut(backups: &Backups, step_time: Duration) -> Result<Cut, ApiError
     };
     // Commits must not wait for a broker that is known to be silent.
     let version = before.version();
-    brokers.ask(|broker| check_store(backups, broker, version)).await;
+    let states = brokers.ask(|broker| check_store(backups, broker, version)).await;
     let pinged = brokers.taking_part.clone();
 
     let begun = Instant::now();
@@ -57,13 +60,28 @@ pub async fn cut(backups: &Backups, step_time: Duration) -> Result<Cut, ApiError
         logs.extend(noted.into_iter().map(|one| ((one.at, broker), one.log)));
     }
     let after = backups.current_image().await?;
-    Ok(Cut { id, time, pause, before, after, brokers: brokers.taking_part, failures: brokers.failures, logs })
+    Ok(Cut {
+        id,
+        time,
+        pause,
+        before,
+        after,
+        brokers: brokers.taking_part,
+        failures: brokers.failures,
+        states,
+        logs,
+    })
 }
 
 /// Checks that a broker responds, has the metadata, and writes to the same store.
-async fn check_store(backups: &Backups, broker: BrokerId, version: MetadataVersion) -> Result<(), ApiError> {
-    if peer::ping(backups, broker, version).await?.written == peer::stores(backups).written {
-        return Ok(());
+async fn check_store(
+    backups: &Backups,
+    broker: BrokerId,
+    version: MetadataVersion,
+) -> Result<BrokerState, ApiError> {
+    let state = peer::ping(backups, broker, version).await?;
+    if state.written.as_deref() == Some(&*backups.store()?.location) {
+        return Ok(state);
     }
     let message = format!("broker {broker} has another value of --backup than broker {}", backups.context.me);
     Err(ApiError::new(ErrorCode::InvalidConfig, message))
@@ -77,12 +95,17 @@ struct Brokers {
 
 impl Brokers {
     /// Takes a step at all brokers at the same time. Those that fail take no further part.
-    async fn ask<F: Future<Output = Result<(), ApiError>>>(&mut self, step: impl Fn(BrokerId) -> F) {
+    async fn ask<T, F>(&mut self, step: impl Fn(BrokerId) -> F) -> BTreeMap<BrokerId, T>
+    where
+        F: Future<Output = Result<T, ApiError>>,
+    {
         let asked = Vec::from_iter(self.taking_part.iter().copied());
         let results = join_all(asked.iter().copied().map(step)).await;
-        for (broker, result) in asked.into_iter().zip(results) {
-            self.note(broker, result);
-        }
+        asked
+            .into_iter()
+            .zip(results)
+            .filter_map(|(broker, result)| Some((broker, self.note(broker, result)?)))
+            .collect()
     }
 
     /// Returns the result of a broker that has not failed in any step.
@@ -136,4 +159,6 @@ const EMPTY_LOG: LogState = LogState {
     last_epoch: None,
     compacted_bytes: None,
     has_message_ids: false,
+    cleaned_end: None,
+    committed: None,
 };

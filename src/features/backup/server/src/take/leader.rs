@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use thalweg_backup_format::Committed;
 use thalweg_backup_format::increment::LogState;
 use thalweg_cluster_logs::LocalPartitions;
 use thalweg_cluster_logs::local::partitions::{CommitHold, Partition};
@@ -124,7 +125,8 @@ impl Cuts {
                     cut: Arc::clone(&cut.uploaded_bytes),
                     all: Arc::clone(&backups.counts),
                 };
-                let upload = upload::run(store.clone(), plan, std::mem::take(&mut cut.noted), counters);
+                let logs = upload::logs_of(&plan, std::mem::take(&mut cut.noted), &backups.states);
+                let upload = upload::run(store.clone(), plan, logs, counters);
                 let results = cut.results.clone();
                 cut.tasks.spawn(async move { drop(results.send_replace(Some(upload.await))) });
             }
@@ -190,14 +192,23 @@ impl Cut {
 impl Noted {
     fn state(&self) -> LogState {
         let log = self.partition.log();
-        let last = Offset(self.end.get() - 1);
+        let epochs = log.epochs();
+        let epoch_before =
+            |end: Offset| if end > log.log_start_offset() { epochs.epoch_at(end.advance(-1)) } else { None };
+        let committed_end = log.high_watermark().min(self.end);
         LogState {
             leader_epoch: self.epoch,
             start: self.start.min(self.end),
             end: self.end,
-            last_epoch: log.epochs().epoch_at(last).filter(|_| last >= log.log_start_offset()),
-            compacted_bytes: log.may_have_gaps().then(|| log.size_bytes()),
+            last_epoch: epoch_before(self.end),
+            compacted_bytes: log.config().cleanup_compact.then(|| log.size_bytes()),
             has_message_ids: log.message_ids_end() > Offset::ZERO,
+            cleaned_end: log.cleaned_offset(),
+            committed: epoch_before(committed_end).map(|epoch| Committed {
+                end: committed_end,
+                epoch,
+                seen_in: self.epoch,
+            }),
         }
     }
 }

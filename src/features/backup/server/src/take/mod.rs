@@ -2,12 +2,16 @@
 
 mod cut;
 mod leader;
+mod losses;
 mod point;
 mod schedule;
+mod standby;
 mod upload;
 
 pub use leader::{CutId, Cuts, NotedLog, UploadState};
+pub use losses::LOSSES_SUBJECT;
 pub use schedule::{Runs, request, schedule};
+pub use standby::MirroredTransactions;
 pub use upload::UploadPlan;
 
 use crate::PartitionKey;

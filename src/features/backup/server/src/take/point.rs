@@ -1,22 +1,22 @@
 //! Takes one restore point: makes a cut, lets the leaders upload, and writes the point.
 
-use super::PartitionKey;
 use super::cut::{self, Cut};
 use super::upload::{UploadPlan, UploadResults};
-use crate::{Backups, peer};
+use super::{PartitionKey, standby};
+use crate::{Backups, peer, requires_access};
 use futures_util::future::join_all;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use thalweg_backup_format::increment::{Increment, Uploaded, Wanted};
+use thalweg_backup_format::increment::{Increment, Wanted, next_merge};
 use thalweg_backup_format::select::storage_error;
 use thalweg_backup_format::{
-    ObjectSizes, Point, PointId, PointKey, SavedPartition, SavedTopic, Series, repack, retried,
+    Loss, Merged, ObjectSizes, Point, PointId, PointKey, SavedPartition, SavedTopic, Series, repack, retried,
 };
 use thalweg_metadata::backup::{BackupChange, RestoreScope};
 use thalweg_metadata::{MetadataImage, TopicImage};
 use thalweg_proto::ApiError;
-use thalweg_types::{BrokerId, ErrorCode, PartitionId};
+use thalweg_types::{BrokerId, ErrorCode, MetadataVersion, Offset, PartitionId, TopicId};
 
 /// The pauses between the attempts to get a complete point. Together they outlast an election.
 const RETRY_PAUSES: [Duration; 4] =
@@ -35,8 +35,9 @@ pub struct Taken {
     pub pause: Duration,
 }
 
-/// Takes a point. It is partial if some partitions fail in all attempts. Counts the bytes in `uploaded`.
-pub async fn take(backups: &Backups, uploaded: &AtomicU64) -> Result<Taken, ApiError> {
+/// Takes a point. It is partial if some partitions fail in all attempts. Counts the bytes in `uploaded`. With
+/// `accept_losses`, it does not name the losses that its parent has named.
+pub async fn take(backups: &Backups, uploaded: &AtomicU64, accept_losses: bool) -> Result<Taken, ApiError> {
     let (own, parent) = find_parent(backups).await?;
     let after_parent = parent.as_ref().map_or(1, |(key, _)| key.id.0 + 1);
     let id = PointId(backups.context.clock.now().as_millis().max(after_parent));
@@ -44,14 +45,30 @@ pub async fn take(backups: &Backups, uploaded: &AtomicU64) -> Result<Taken, ApiE
         Some(series) => series,
         None => new_series(backups, id).await?,
     };
-    let attempts = Attempts { backups, series: &series, id, uploaded };
-    let parent_point = parent.as_ref().map(|(_, point)| point);
-    let Attempt { mut point, cut, sizes, pause } = attempts.run(parent_point).await?;
-    if let Some(parent) = parent_point {
+    // After a rollback, the logs can have other records with the same offsets and leader epochs.
+    let restored_at = backups.context.metadata.image().backup().restored_at;
+    let continued = parent.as_ref().filter(|(_, point)| Some(point.metadata_version) >= restored_at);
+    let merged = parent.as_ref().map_or_else(Merged::default, |(_, point)| next_merge(point, id));
+    let attempts = Attempts {
+        backups,
+        series: &series,
+        id,
+        uploaded,
+        parent: continued.map(|(key, point)| (key.id, point)),
+        restored_at,
+        merged,
+    };
+    let Attempt { mut point, cut, sizes, pause } = attempts.run().await?;
+    if let Some((_, parent)) = continued {
         note_gaps(&mut point, parent);
     }
+    if let Some((_, parent)) = &parent
+        && !accept_losses
+    {
+        point.losses.extend(parent.losses.iter().cloned());
+    }
     if let Err(error) = repack::repack(&series, id, &mut point, &sizes).await {
-        tracing::warn!(%error, "mostly unused objects of the backup could not be repacked");
+        tracing::warn!(%error, "deleted records stay in the objects of the backup until the next point");
     }
     let parent = parent.map(|(key, _)| key.id);
     let key = PointKey { id, parent, time: cut.time, is_complete: point.is_complete() };
@@ -124,6 +141,11 @@ struct Attempts<'a> {
     series: &'a Series,
     id: PointId,
     uploaded: &'a AtomicU64,
+    /// The point that the logs continue.
+    parent: Option<(PointId, &'a Point)>,
+    /// The end of the last restore of the whole cluster, when that point was chosen.
+    restored_at: Option<MetadataVersion>,
+    merged: Merged,
 }
 
 /// The result of the last attempt.
@@ -135,14 +157,17 @@ struct Attempt {
 }
 
 impl Attempts<'_> {
-    async fn run(&self, parent: Option<&Point>) -> Result<Attempt, ApiError> {
-        let mut last = self.attempt(parent, STEP_TIME).await?;
+    async fn run(&self) -> Result<Attempt, ApiError> {
+        let mut last = self.attempt(self.parent.map(|(_, point)| point), STEP_TIME).await?;
         for (number, wait) in (2..).zip(RETRY_PAUSES) {
             let Some((name, reason)) = last.point.missing().next() else { break };
             tracing::debug!(name, reason, "the restore point is not complete yet");
             tokio::time::sleep(wait).await;
             match self.attempt(Some(&last.point), STEP_TIME * number).await {
-                Ok(next) => last = Attempt { pause: last.pause.max(next.pause), ..next },
+                Ok(mut next) => {
+                    next.point.losses.append(&mut last.point.losses);
+                    last = Attempt { pause: last.pause.max(next.pause), ..next };
+                }
                 // A partial point keeps the uploads for the next one.
                 Err(error) => tracing::debug!(%error, "an attempt has failed"),
             }
@@ -154,7 +179,17 @@ impl Attempts<'_> {
         let cut = cut::cut(self.backups, step_time).await?;
         check_not_restoring(&cut.before)?;
         check_not_restoring(&cut.after)?;
+        if cut.after.backup().restored_at != self.restored_at {
+            return Err(ApiError::new(
+                ErrorCode::LeaderNotAvailable,
+                "the cluster was restored meanwhile; retry",
+            ));
+        }
+        let whole = standby::check_whole(self.backups, &cut).await;
         let mut point = self.upload(&cut, base).await;
+        if let Err(reason) = whole {
+            mark_mirrored_partitions(&mut point, &cut.after, &reason);
+        }
         let sizes = retried(|| self.series.object_sizes()).await.map_err(storage_error)?;
         self.drop_lost_extents(&mut point, &sizes);
         Ok(Attempt { point, pause: cut.pause, cut, sizes })
@@ -164,30 +199,53 @@ impl Attempts<'_> {
     async fn upload(&self, cut: &Cut, base: Option<&Point>) -> Point {
         let base = base.map(Point::topics_by_id).unwrap_or_default();
         let saved = |topic: &TopicImage, index| base.get(&topic.id).and_then(|saved| saved.partition(index));
+        let parent = self.parent.map(|(_, point)| point.topics_by_id()).unwrap_or_default();
+        let in_parent =
+            |topic: &TopicImage, index| parent.get(&topic.id).and_then(|saved| saved.partition(index));
         let topics = cut.topics();
+        let saved_topics =
+            BTreeSet::from_iter(topics.iter().filter(|topic| !is_excluded(topic)).map(|topic| topic.id));
+        let merge_after = match self.parent {
+            Some((_, parent)) if self.merged.at == self.id => Some(parent.merged.at),
+            _ => None,
+        };
         // A broker without work gets a plan too, so that its compaction resumes.
         let mut plans = BTreeMap::from_iter(cut.brokers.iter().map(|broker| (*broker, Vec::new())));
         let mut increments = BTreeMap::new();
         for topic in topics.iter().filter(|topic| !is_excluded(topic)) {
+            let has_other_topics = self.backups.states.topic_of_record(topic.name.as_str()).is_some();
+            let has_right_content = |before: &&SavedPartition| {
+                !has_other_topics
+                    || before.content.as_ref().is_some_and(|content| content.is_of(&saved_topics))
+            };
             for (index, _) in topic.partitions() {
                 let Ok((leader, log)) = cut.log(topic, index) else { continue };
-                let increment = Increment::plan(saved(topic, index), log);
-                if let Some(wanted) = increment.wanted() {
+                let increment =
+                    Increment::plan(saved(topic, index).filter(has_right_content), log, merge_after);
+                let wanted = increment.wanted(in_parent(topic, index).and_then(|before| before.committed));
+                if let Some(wanted) = wanted {
                     plans.entry(leader).or_default().push(((topic.id, index), wanted));
                 }
-                increments.insert((topic.id, index), increment);
+                increments.insert((topic.id, index), (increment, wanted.is_some()));
             }
         }
-        let uploads =
-            join_all(plans.into_iter().map(|(broker, partitions)| self.upload_at(cut, broker, partitions)));
-        let mut results = BTreeMap::from_iter(uploads.await.into_iter().flatten());
+        let upload_at = |(broker, partitions)| self.upload_at(cut, broker, partitions, &saved_topics);
+        let mut results =
+            BTreeMap::from_iter(join_all(plans.into_iter().map(upload_at)).await.into_iter().flatten());
 
+        let mut losses = BTreeSet::new();
         let mut partition = |topic: &TopicImage, index: PartitionId| {
             let at = (topic.id, index);
-            let result = match (cut.log(topic, index), increments.remove(&at)) {
-                (Err(reason), _) => Err(reason),
-                (Ok((_, log)), None) => Ok(SavedPartition { end: log.end, ..Default::default() }),
-                (Ok(_), Some(increment)) => complete(increment, results.remove(&at)),
+            let result = match (cut.log(topic, index), increments.remove(&at), results.remove(&at)) {
+                (Err(reason), ..) | (_, _, Some(Err(reason))) => Err(reason),
+                (Ok((_, log)), None, _) => Ok(SavedPartition { end: log.end, ..Default::default() }),
+                (_, Some((_, true)), None) => Err("its leader has not uploaded it".to_owned()),
+                (_, Some((increment, false)), None) => Ok(increment.complete(None)),
+                (_, Some((increment, _)), Some(Ok(uploaded))) => {
+                    let lost = uploaded.lost_from.zip(in_parent(topic, index));
+                    losses.extend(lost.and_then(|(from, before)| self.loss(topic, index, from, before)));
+                    Ok(increment.complete(Some(uploaded)))
+                }
             };
             finish_partition(topic, index, result, saved(topic, index))
         };
@@ -200,14 +258,43 @@ impl Attempts<'_> {
             is_excluded: is_excluded(topic),
             partitions: topic.partitions().map(|(index, _)| partition(topic, index)).collect(),
         });
+        let topics = topics.collect();
         let image = &cut.after;
+        let retention =
+            cut.states.values().map(|state| state.retention).fold(self.backups.settings.retention, Ord::max);
         Point {
             metadata_version: image.version(),
             leadership: image.position().leadership,
             feature_level: image.feature_level(),
-            topics: topics.collect(),
+            topics,
             access: image.access().restoring().is_none().then(|| image.access().parts()),
+            requires_access: Some(requires_access(image)),
+            recovered_at: image.recovered_at(),
+            retention_ms: i64::try_from(retention.as_millis()).unwrap_or(i64::MAX),
+            merged: self.merged,
+            losses,
         }
+    }
+
+    /// The committed records that the parent has of a partition from an offset on, if there are any.
+    fn loss(
+        &self,
+        topic: &TopicImage,
+        partition: PartitionId,
+        from: Offset,
+        before: &SavedPartition,
+    ) -> Option<Loss> {
+        let (point, _) = self.parent?;
+        let first = from.max(before.start);
+        let end = before.committed?.end.min(before.end);
+        (first < end).then(|| Loss {
+            topic: topic.name.clone(),
+            topic_id: topic.id,
+            partition,
+            first,
+            end,
+            point,
+        })
     }
 
     /// Runs the upload of one broker to its end.
@@ -216,10 +303,16 @@ impl Attempts<'_> {
         cut: &Cut,
         broker: BrokerId,
         partitions: Vec<(PartitionKey, Wanted)>,
+        saved_topics: &BTreeSet<TopicId>,
     ) -> UploadResults {
         let keys = Vec::from_iter(partitions.iter().map(|(at, _)| *at));
-        let cluster_id = self.series.cluster_id.clone();
-        let mut plan = Some(UploadPlan { cluster_id, series: self.series.first, point: self.id, partitions });
+        let mut plan = Some(UploadPlan {
+            cluster_id: self.series.cluster_id.clone(),
+            series: self.series.first,
+            point: self.id,
+            partitions,
+            saved_topics: Some(saved_topics.clone()),
+        });
         let mut counted = 0;
         let mut failed_polls = 0;
         loop {
@@ -257,13 +350,13 @@ fn is_excluded(topic: &TopicImage) -> bool {
     !topic.config.backup_enable
 }
 
-fn complete(
-    increment: Increment,
-    upload: Option<Result<Uploaded, String>>,
-) -> Result<SavedPartition, String> {
-    match upload {
-        None if increment.wanted().is_some() => Err("its leader has not uploaded it".to_owned()),
-        upload => Ok(increment.complete(upload.transpose()?)),
+/// Makes the point partial in the partitions that a mirror copies.
+fn mark_mirrored_partitions(point: &mut Point, image: &MetadataImage, reason: &str) {
+    let is_mirrored = |id| image.topic_by_id(id).is_some_and(|topic| topic.unpromoted_mirror().is_some());
+    for topic in point.topics.iter_mut().filter(|topic| !topic.is_excluded && is_mirrored(topic.id)) {
+        for partition in &mut topic.partitions {
+            partition.missing.get_or_insert_with(|| reason.to_owned());
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Decides when points are taken and expired.
 
+use super::losses;
 use super::point::{self, Taken, is_cluster_restoring};
 use crate::peer::LONG_POLL;
 use crate::{BackupSettings, Backups};
@@ -7,7 +8,8 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use thalweg_backup_format::{PointId, Series, expiry, listing};
+use thalweg_backup_format::expiry::Expiry;
+use thalweg_backup_format::{PointId, listing};
 use thalweg_cluster_logs::problems::ProblemKind;
 use thalweg_cluster_tasks::{ClusterTask, DEFAULT_TOLERANCE, Demand, NOT_SET, TaskSpec, wait_for_image};
 use thalweg_metadata::MetadataImage;
@@ -37,15 +39,29 @@ struct RunState {
     requested: u64,
     started: u64,
     finished: u64,
+    /// The last run that gives up the known losses.
+    accepts_losses: u64,
     /// The result of the last finished run.
     result: Option<Result<v1::CreateRestorePointResponse, ApiError>>,
+}
+
+impl RunState {
+    fn is_accepting_losses(&self) -> bool {
+        self.accepts_losses == self.started
+    }
 }
 
 impl Default for Runs {
     fn default() -> Runs {
         // JSON numbers are exact up to 2^53.
         let first = rand::random_range(1..1 << 52);
-        let state = RunState { requested: first, started: first, finished: first, result: None };
+        let state = RunState {
+            requested: first,
+            started: first,
+            finished: first,
+            accepts_losses: first,
+            result: None,
+        };
         Runs {
             first,
             state: watch::Sender::new(state),
@@ -56,13 +72,20 @@ impl Default for Runs {
 }
 
 /// Asks for a run that begins after this call, unless `ticket` names one. Waits a moment for its end.
-pub async fn request(backups: &Backups, ticket: u64) -> Result<v1::CreateRestorePointResponse, ApiError> {
+pub async fn request(
+    backups: &Backups,
+    ticket: u64,
+    accept_losses: bool,
+) -> Result<v1::CreateRestorePointResponse, ApiError> {
     let runs = &backups.runs;
     let mut ticket = ticket;
     runs.state.send_modify(|state| {
         if !(runs.first + 1..=state.requested).contains(&ticket) {
             ticket = state.started + 1;
             state.requested = ticket;
+            if accept_losses {
+                state.accepts_losses = ticket;
+            }
         }
     });
     let mut state = runs.state.subscribe();
@@ -89,8 +112,11 @@ pub async fn schedule(backups: &Backups) {
         }
     };
     // The request for a cancelled run stays open.
-    let cancel_run = || backups.runs.state.send_modify(|state| state.started = state.finished);
-    task.run(demand, || take_points(backups, &task), cancel_run).await;
+    let stop = || {
+        backups.runs.state.send_modify(|state| state.started = state.finished);
+        losses::report(backups, None);
+    };
+    task.run(demand, || take_points(backups, &task), stop).await;
 }
 
 fn task_spec(settings: &BackupSettings) -> TaskSpec {
@@ -116,14 +142,21 @@ async fn take_points(backups: &Backups, task: &ClusterTask<'_>) {
     let mut requests = runs.state.subscribe();
     let mut next_attempt = Instant::now();
     let mut next_expiry = Instant::now();
+    let mut has_point = false;
     loop {
         tokio::select! {
             _ = async { requests.wait_for(|state| state.requested > state.started).await.is_ok() } => {}
             () = wait_until_due(backups, next_attempt) => {}
+            () = report_earlier_losses(backups), if !has_point => {}
         }
         runs.uploaded_bytes.store(0, Ordering::Relaxed);
         runs.state.send_modify(|state| state.started += 1);
-        let taken = point::take(backups, &runs.uploaded_bytes).await;
+        let accept_losses = runs.state.borrow().is_accepting_losses();
+        let taken = point::take(backups, &runs.uploaded_bytes, accept_losses).await;
+        if let Ok(taken) = &taken {
+            has_point = true;
+            losses::report(backups, Some(&taken.point));
+        }
         let result = taken.as_ref().map(|taken| response(runs, taken)).map_err(Clone::clone);
         log(&result);
         task.end_attempt(&failure(&result).map_or(Ok(()), Err));
@@ -132,13 +165,25 @@ async fn take_points(backups: &Backups, task: &ClusterTask<'_>) {
             state.result = Some(result);
         });
         next_attempt = Instant::now() + backups.settings.interval.unwrap_or_default() / RETRIES_PER_INTERVAL;
-        if let Ok(Taken { series, .. }) = taken
+        if let Ok(taken) = taken
             && Instant::now() >= next_expiry
-            && !expire(backups, &series).await
+            && !expire(backups, &taken).await
         {
             next_expiry = Instant::now() + REFUSED_DELETION_PAUSE.min(backups.settings.retention);
         }
     }
+}
+
+/// Reports the losses in the newest point that another process has taken. Never ends.
+async fn report_earlier_losses(backups: &Backups) {
+    if let Ok(store) = backups.store()
+        && backups.context.metadata.image().backup().newest_complete.is_some()
+        && let Ok(image) = backups.current_image().await
+        && let Ok(Some((_, _, newest))) = store.own_series(&image).await
+    {
+        losses::report(backups, Some(&newest));
+    }
+    std::future::pending().await
 }
 
 /// Whether the cluster takes scheduled points now. A new cluster takes none until it has a topic, because it may be
@@ -222,15 +267,22 @@ fn failure(result: &Result<v1::CreateRestorePointResponse, ApiError>) -> Option<
 }
 
 /// Deletes what has expired. Returns false if the store refuses that.
-async fn expire(backups: &Backups, series: &Series) -> bool {
+async fn expire(backups: &Backups, taken: &Taken) -> bool {
     // A restore may be reading the oldest point.
-    if backups.context.metadata.image().running_restore().is_some() {
+    let image = backups.context.metadata.snapshot();
+    if image.running_restore().is_some() {
         return true;
     }
     // A single wrong clock must not expire anything.
     let Some(now) = backups.context.clock.range() else { return true };
-    let retention = i64::try_from(backups.settings.retention.as_millis()).unwrap_or(i64::MAX);
-    match expiry::expire(series, now.earliest.saturating_add_millis(-retention)).await {
+    let expiry = Expiry {
+        current: &taken.series,
+        image: &image,
+        now: now.earliest,
+        retention_ms: taken.point.retention_ms,
+        kept: taken.point.losses.iter().map(|loss| loss.point).collect(),
+    };
+    match expiry.run().await {
         Ok(()) => true,
         Err(error) => {
             tracing::warn!(%error, "expired restore points could not be deleted, and stay for now");

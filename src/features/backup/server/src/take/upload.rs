@@ -1,20 +1,22 @@
 //! Uploads the batches that a point lacks, of the partitions that this broker leads.
 
 use super::leader::Noted;
-use super::{PartitionKey, TakeCounts};
+use super::{PartitionKey, TakeCounts, losses};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use thalweg_backup_format::increment::{Uploaded, Wanted};
 use thalweg_backup_format::{
-    Extent, LastBatch, MAX_OBJECT_BYTES, MAX_SHARED_BYTES, ObjectWriter, Place, PointId, Series, Store,
+    Content, Extent, LastBatch, MAX_OBJECT_BYTES, MAX_SHARED_BYTES, ObjectWriter, Place, PointId, Series,
+    Store, batches,
 };
 use thalweg_partition::copy;
 use thalweg_proto::ApiError;
-use thalweg_types::batch::{BatchHeader, BatchIter};
-use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
+use thalweg_state_transfer::{States, TopicOfRecord};
+use thalweg_types::batch::{BatchError, BatchHeader, BatchIter, RecordView, Retained};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, TopicId};
 
 /// The size of one read of a log. Several make an object.
 const READ_BYTES: usize = 1 << 20;
@@ -32,6 +34,9 @@ pub struct UploadPlan {
     pub point: PointId,
     /// The partitions, each with what the store lacks.
     pub partitions: Vec<(PartitionKey, Wanted)>,
+    /// The topics whose records are saved. `None`: all.
+    #[serde(default)]
+    pub saved_topics: Option<BTreeSet<TopicId>>,
 }
 
 /// The extents of each partition of a plan, or why it has failed.
@@ -43,26 +48,51 @@ pub struct Counters {
     pub all: Arc<TakeCounts>,
 }
 
+/// A log to upload.
+pub struct UploadedLog {
+    noted: Noted,
+    /// Set if it stores the records of other topics.
+    topic_of_record: Option<TopicOfRecord>,
+}
+
+/// The noted logs that a plan needs. Compaction resumes at once in the others.
+pub fn logs_of(
+    plan: &UploadPlan,
+    mut noted: BTreeMap<PartitionKey, Noted>,
+    states: &States,
+) -> BTreeMap<PartitionKey, UploadedLog> {
+    let needed = |(at, _): &(PartitionKey, Wanted)| {
+        let noted = noted.remove(at)?;
+        let topic_of_record = states.topic_of_record(noted.partition.topic_partition().topic.as_str());
+        Some((*at, UploadedLog { noted, topic_of_record }))
+    };
+    plan.partitions.iter().filter_map(needed).collect()
+}
+
 /// Uploads the partitions of a plan, one after the other.
 pub async fn run(
     store: Store,
     plan: UploadPlan,
-    mut noted: BTreeMap<PartitionKey, Noted>,
+    mut logs: BTreeMap<PartitionKey, UploadedLog>,
     counters: Counters,
 ) -> UploadResults {
-    // Compaction resumes at once in the other logs.
-    let todo =
-        Vec::from_iter(plan.partitions.into_iter().map(|(at, wanted)| (at, noted.remove(&at), wanted)));
-    drop(noted);
-    let series = Series { store, cluster_id: plan.cluster_id, first: plan.series };
-    let mut uploader = Uploader { writer: ObjectWriter::new(series, plan.point), counters };
+    let is_compacted =
+        |at| logs.get(at).is_some_and(|log| log.noted.partition.log().cleaned_offset().is_some());
+    let (compacted, others): (Vec<_>, Vec<_>) = plan.partitions.iter().partition(|(at, _)| is_compacted(at));
+    let series = Series { store, cluster_id: plan.cluster_id.clone(), first: plan.series };
+    let writer = ObjectWriter::new(series, plan.point);
+    let mut uploader = Uploader { writer, counters, saved_topics: plan.saved_topics.as_ref(), filter: None };
     let mut results = UploadResults::new();
-    for (at, log, wanted) in todo {
-        let result = match log {
-            Some(log) => uploader.upload(&log, wanted).await.map_err(|error| error.message),
-            None => Err("its leader has not noted its end".to_owned()),
-        };
-        results.push((at, result));
+    // The next compaction replaces the extents of its log, and then all others must leave their objects.
+    for partitions in [others, compacted] {
+        for &(at, wanted) in partitions {
+            let result = match logs.remove(&at) {
+                Some(log) => uploader.upload(&log, wanted).await.map_err(|error| error.message),
+                None => Err("its leader has not noted its end".to_owned()),
+            };
+            results.push((at, result));
+        }
+        uploader.writer.end_shared(0).await;
     }
     let failed = uploader.writer.finish().await;
     for (_, result) in &mut results {
@@ -74,9 +104,47 @@ pub async fn run(
     results
 }
 
-struct Uploader {
+struct Uploader<'a> {
     writer: ObjectWriter,
     counters: Counters,
+    saved_topics: Option<&'a BTreeSet<TopicId>>,
+    /// That of the present log.
+    filter: Option<TopicFilter<'a>>,
+}
+
+/// Leaves the records of the topics that are not saved out of an internal topic.
+struct TopicFilter<'a> {
+    topic_of: TopicOfRecord,
+    saved_topics: &'a BTreeSet<TopicId>,
+    content: Content,
+}
+
+impl TopicFilter<'_> {
+    fn keeps(&mut self, record: &RecordView<'_>) -> bool {
+        let Some(topic) = (self.topic_of)(record) else { return true };
+        let is_kept = self.saved_topics.contains(&topic);
+        if is_kept { &mut self.content.kept } else { &mut self.content.withheld }.insert(topic);
+        is_kept
+    }
+
+    fn apply(&mut self, pieces: &[Bytes]) -> Result<Vec<Bytes>, BatchError> {
+        let mut kept = Vec::new();
+        for batch in pieces.iter().flat_map(|piece| BatchIter::new(piece)) {
+            let batch = batch?;
+            let retained = if batch.header.attributes.is_control() {
+                Retained::All
+            } else {
+                batch
+                    .retain(None, batches::MAX_INFLATED_BYTES, &mut Vec::new(), |record| self.keeps(record))?
+            };
+            match retained {
+                Retained::All => kept.extend_from_slice(batch.bytes),
+                Retained::Some(bytes) => kept.extend(bytes),
+                Retained::None => kept.extend(batch.emptied()),
+            }
+        }
+        Ok(vec![kept.into()])
+    }
 }
 
 /// The batches of the next extent.
@@ -87,13 +155,28 @@ struct Pending {
     last: Option<LastBatch>,
 }
 
-impl Uploader {
-    async fn upload(&mut self, log: &Noted, wanted: Wanted) -> Result<Uploaded, ApiError> {
+impl Uploader<'_> {
+    async fn upload(&mut self, log: &UploadedLog, wanted: Wanted) -> Result<Uploaded, ApiError> {
+        let filter =
+            |(topic_of, saved_topics)| TopicFilter { topic_of, saved_topics, content: Content::default() };
+        self.filter = log.topic_of_record.zip(self.saved_topics).map(filter);
+        let log = &log.noted;
         let mut uploaded = self.upload_batches(log, wanted.after).await?;
         if wanted.deleted_ids {
             uploaded.id_extents = self.upload_deleted_ids(log).await?;
         }
+        uploaded.lost_from = wanted.committed.and_then(|committed| losses::lost_from(log, committed));
+        uploaded.content = self.filter.take().map(|filter| filter.content);
         Ok(uploaded)
+    }
+
+    /// The batches as they are saved: without records below `start`, and without those of unsaved topics.
+    fn saved_form(&mut self, read: &Bytes, start: Offset) -> Result<Vec<Bytes>, BatchError> {
+        let pieces = batches::cut_before(read, start)?;
+        match &mut self.filter {
+            Some(filter) => filter.apply(&pieces),
+            None => Ok(pieces),
+        }
     }
 
     /// Uploads the message ids of the records below the noted start.
@@ -135,7 +218,7 @@ impl Uploader {
                     return Ok(Uploaded {
                         new_start: Some(start),
                         extents: result?.unwrap_or_default(),
-                        id_extents: Vec::new(),
+                        ..Default::default()
                     });
                 }
             }
@@ -159,7 +242,7 @@ impl Uploader {
         self.upload_from(log, after.end, Some(after)).await
     }
 
-    /// Uploads the batches from the one that contains `from` to the noted end. `None` if they should continue the
+    /// Uploads the records from the offset `from` to the noted end. `None` if they should continue the
     /// batch `after`, but compaction may have removed a tombstone or a marker that the saved records need.
     async fn upload_from(
         &mut self,
@@ -177,7 +260,7 @@ impl Uploader {
             let read = copy::read(&log.partition, log.epoch, next, READ_BYTES).await?;
             let headers = BatchIter::new(&read).flatten().map(|batch| batch.header);
             let headers = Vec::from_iter(headers.take_while(|header| header.next_offset() <= log.end));
-            let (Some(first), Some(last)) = (headers.first(), headers.last()) else {
+            let Some(last) = headers.last() else {
                 let message = format!("its log has no batch from offset {next} to its end");
                 return Err(ApiError::new(ErrorCode::StorageError, message));
             };
@@ -186,13 +269,18 @@ impl Uploader {
             if has_gap && after.is_some_and(|after| may_be_compacted(log, after)) {
                 return Ok(None);
             }
-            let bytes: usize = headers.iter().map(BatchHeader::size).sum();
+            let whole = read.slice(..headers.iter().map(BatchHeader::size).sum::<usize>());
+            let pieces = self.saved_form(&whole, next).map_err(|error| {
+                ApiError::new(
+                    ErrorCode::StorageError,
+                    format!("its batch at offset {next} is not valid: {error}"),
+                )
+            })?;
+            let bytes: usize = pieces.iter().map(Bytes::len).sum();
             if pending.bytes + bytes > MAX_OBJECT_BYTES {
                 extents.extend(self.write(std::mem::replace(&mut pending, Pending::at(next)), false).await);
             }
-            // A log can start inside a batch.
-            pending.base = pending.base.min(first.base_offset);
-            pending.pieces.push(read.slice(..bytes));
+            pending.pieces.extend(pieces);
             pending.bytes += bytes;
             pending.last = Some(LastBatch::from(last));
             next = last.next_offset();

@@ -5,18 +5,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
-use thalweg_backup::{BackupSettings, Backups, Store};
+use thalweg_backup::{BackupSettings, Backups, MirrorSources, Store};
 use thalweg_backup_format::StoreLocation;
 use thalweg_cluster_logs::logs::{Isolation, PartitionRef, ReadRequest};
-use thalweg_cluster_logs::{LocalBroker, Logs};
+use thalweg_cluster_logs::{CallFuture, LocalBroker, Logs};
 use thalweg_cluster_tasks::ClusterTasks;
 use thalweg_group_rules::{Change, CommittedOffset, GroupRecord};
-use thalweg_memory_groups::MemoryGroups;
 use thalweg_memory_logs::{MemoryBroker, START_TIME, append_values, client, no_hooks, values};
 use thalweg_metadata::shards::FIXED_SETTINGS;
-use thalweg_offset_import::OffsetImporter;
 use thalweg_partition::append::{Acks, BatchToAppend, SequenceRules, append_batch};
 use thalweg_proto::{ApiError, v1};
+use thalweg_state_transfer::{DenyRules, States};
 use thalweg_types::batch::{BatchBuilder, BatchIter, ProducerStamp};
 use thalweg_types::compression::Compression;
 use thalweg_types::group::GroupId;
@@ -32,12 +31,19 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// Committed offsets by group, topic and partition.
 pub type GroupOffsets = BTreeMap<(String, String, i32), i64>;
 
+struct NoMirrors;
+
+impl MirrorSources for NoMirrors {
+    fn catch_up(&self, _: Instant) -> CallFuture<'_, ()> {
+        Box::pin(async { Ok(()) })
+    }
+}
+
 pub struct Cluster {
     pub broker: MemoryBroker,
     pub local: Arc<LocalBroker>,
     pub backups: Arc<Backups>,
-    /// Receives the offsets of chosen topics, in place of a coordinator.
-    pub groups: Arc<MemoryGroups>,
+    pub store: Store,
     logs: Arc<dyn Logs>,
 }
 
@@ -48,21 +54,21 @@ impl Cluster {
         broker.create_topic(OFFSETS_TOPIC, 1, &FIXED_SETTINGS);
         let local = broker.local();
         let logs: Arc<dyn Logs> = broker.logs(no_hooks());
-        let groups = Arc::new(MemoryGroups::default());
         let store = Store {
             location: folder.path().display().to_string().into(),
             objects: StoreLocation::Folder(folder.path().to_owned()).open().unwrap(),
         };
         let settings = BackupSettings {
-            store: Some(store),
+            store: Some(store.clone()),
             retention: Duration::from_secs(86_400),
             ..Default::default()
         };
         let tasks = Arc::new(ClusterTasks::of(&local));
-        let importer = Arc::new(OffsetImporter::new(local.clone(), logs.clone(), groups.clone()));
-        let backups = Arc::new(Backups::new(local.clone(), tasks, importer, settings));
+        // The other kinds of state need coordinators: see `tests/cluster/backups/state.rs`.
+        let states = States::new(|_| Arc::new(DenyRules(local.clone())));
+        let backups = Arc::new(Backups::new(local.clone(), tasks, states, Arc::new(NoMirrors), settings));
         tokio::spawn(Arc::clone(&backups).watch());
-        Cluster { broker, local, backups, groups, logs }
+        Cluster { broker, local, backups, store, logs }
     }
 
     pub fn has_topic(&self, name: &str) -> bool {
@@ -154,7 +160,7 @@ impl Cluster {
         let mut ticket = 0;
         let until = Instant::now() + TIMEOUT;
         loop {
-            let request = v1::CreateRestorePointRequest { ticket };
+            let request = v1::CreateRestorePointRequest { ticket, accept_losses: false };
             let response = self.backups.create_restore_point(&client(), request).await.unwrap();
             if let Some(point) = response.point {
                 assert!(point.is_complete, "{point:?}");

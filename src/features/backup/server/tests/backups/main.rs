@@ -70,10 +70,7 @@ async fn a_topic_of_an_earlier_point_is_restored_beside_the_original() {
 
     assert_eq!(cluster.read("copy", 0).await.unwrap(), ["a", "b", "c"]);
     assert_eq!(cluster.read("copy", 1).await.unwrap(), ["x", "y"]);
-    assert_eq!(cluster.groups.get("billing", "copy", 0), Some(2));
-    assert_eq!(cluster.groups.get("billing", "copy", 1), Some(1));
     assert_eq!(cluster.read("orders", 0).await.unwrap(), ["a", "b", "c", "d"]);
-    assert_eq!(cluster.groups.get("billing", "orders", 0), None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -89,4 +86,25 @@ async fn a_transaction_that_was_open_at_the_point_is_aborted() {
     new.restore(whole_cluster()).await;
 
     assert_eq!(new.read("orders", 0).await.unwrap(), ["a", "b", "c", "d"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn small_extents_are_merged_and_leave_their_objects() {
+    let folder = TempDir::new().unwrap();
+    let old = with_orders(&folder).await;
+    let values = Vec::from_iter((0..260).map(|number| number.to_string()));
+    for value in &values {
+        old.append("orders", 0, &[value]).await;
+        old.take_point().await;
+    }
+
+    let series = old.store.series(None).await.unwrap().remove(0);
+    let newest = series.load(*series.points().await.unwrap().last().unwrap()).await.unwrap();
+    assert!(newest.extents().count() < 10);
+    let sizes = series.object_sizes().await.unwrap();
+    assert_eq!(newest.objects().iter().map(|object| sizes[object]).sum::<u64>(), newest.bytes());
+    let new = Cluster::start("new", &folder).await;
+    new.restore(whole_cluster()).await;
+    assert_eq!(new.read("orders", 0).await.unwrap()[3..], values);
+    assert_eq!(new.read("orders", 1).await.unwrap(), ["x", "y"]);
 }

@@ -197,7 +197,8 @@ impl RedrivePlan {
             }
             _ => (&self.partition.topic_id[..], self.partition.partition, record.offset),
         };
-        let topic_id = letter.topic_id.as_ref().map(|id| &id.0[..]);
+        // A pass goes on in a restored topic, whose letters can then have two topic ids.
+        let topic_id = if pass_id == 0 { letter.topic_id.as_ref().map(|id| &id.0[..]) } else { None };
         let source = letter_checksum(&[Some(queue.as_bytes()), Some(topic), topic_id]);
         let content = letter_checksum(&[record.key.as_deref(), record.value.as_deref()]);
         let id = format!("{MESSAGE_ID_PREFIX}{source:08x}{content:08x}-{partition}-{offset}");

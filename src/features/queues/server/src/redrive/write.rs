@@ -3,7 +3,7 @@
 use super::Redrive;
 use super::plan::{Outgoing, RedrivePlan};
 use crate::batches::batch_of;
-use crate::copy::{Origin, mark};
+use crate::copy::{Origin, first_offset, mark};
 use crate::letter::{Letter, remove_instructions};
 use crate::trace::copy_span;
 use std::collections::BTreeMap;
@@ -65,6 +65,7 @@ impl Redrive {
         copy.is_verified.then_some(Origin {
             queue: &self.request.group_id,
             record,
+            first_offset: first_offset(&copy.letter.record, record.offset),
             pass_id: copy.pass_id,
             is_compacted,
         })

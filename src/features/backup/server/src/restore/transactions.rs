@@ -1,12 +1,13 @@
 //! [`SavedTransactions`]: the outcomes of the transactions that are open in a point's partitions.
 
-use crate::{ExtentError, Point, Series, batches};
 use std::collections::BTreeMap;
+use thalweg_proto::ApiError;
+use thalweg_state_transfer::{Cut, OpenTransaction, replay, shards};
 use thalweg_transaction_rules::{InSharedEpoch, ProducerIdentity, TransactionMetadata, TransactionRecord};
 use thalweg_types::internal_topics::TRANSACTIONS_TOPIC;
 use thalweg_types::planted::{Bug, planted};
 use thalweg_types::transaction::Outcome;
-use thalweg_types::{ProducerId, TopicPartition};
+use thalweg_types::{PartitionId, ProducerId};
 
 /// The state of all transactional ids at the moment of a point.
 #[derive(Debug, Default)]
@@ -17,17 +18,11 @@ pub struct SavedTransactions {
 }
 
 impl SavedTransactions {
-    /// Reads the point's `__transaction_state`. An error comes with its partition.
-    pub async fn load(
-        series: &Series,
-        point: &Point,
-    ) -> Result<SavedTransactions, (TopicPartition, ExtentError)> {
-        let Some(topic) = point.internal_topic(TRANSACTIONS_TOPIC) else {
-            return Ok(SavedTransactions::default());
-        };
+    /// Reads the point's `__transaction_state`.
+    pub async fn load(cut: &dyn Cut) -> Result<SavedTransactions, ApiError> {
         let mut states = BTreeMap::new();
-        for (index, partition) in topic.partitions() {
-            let replay = |key: &[u8], value: Option<&[u8]>| {
+        for shard in shards(cut, TRANSACTIONS_TOPIC) {
+            let apply = |key: &[u8], value: Option<&[u8]>| {
                 let TransactionRecord { id, metadata } = TransactionRecord::decode(key, value)?;
                 match metadata {
                     Some(state) => states.insert(id, state),
@@ -35,13 +30,12 @@ impl SavedTransactions {
                 };
                 Ok(())
             };
-            let replayed = batches::replay(series, partition, replay).await;
-            replayed.map_err(|error| (TopicPartition::new(topic.name.clone(), index), error))?;
+            replay(cut, TRANSACTIONS_TOPIC, shard, apply).await?;
         }
         Ok(SavedTransactions::of(states.into_values().collect()))
     }
 
-    pub(crate) fn of(states: Vec<TransactionMetadata>) -> SavedTransactions {
+    fn of(states: Vec<TransactionMetadata>) -> SavedTransactions {
         let ids = states
             .iter()
             .enumerate()
@@ -49,14 +43,15 @@ impl SavedTransactions {
         SavedTransactions { by_producer: ids.collect(), states }
     }
 
-    /// How the transaction ends that `who` has open in a partition. It is committed if its coordinator had decided
-    /// that, and otherwise aborted. `last_marker` is the number of the producer's marker before it.
-    pub fn outcome(&self, who: ProducerIdentity, at: &TopicPartition, last_marker: i32) -> Outcome {
+    /// How a transaction ends that is open in a partition. It is committed if its coordinator had decided that, and
+    /// otherwise aborted.
+    pub fn outcome(&self, topic: &str, partition: PartitionId, open: OpenTransaction) -> Outcome {
+        let who = ProducerIdentity { id: open.producer_id, epoch: open.producer_epoch };
         let Some(state) = self.by_producer.get(&who.id).map(|index| &self.states[*index]) else {
             return Outcome::Abort;
         };
-        let has_joined = state.partitions.get(&at.topic).is_some_and(|joined| joined.contains(&at.partition));
-        let decided = match state.find_in_shared_epoch(who, last_marker, has_joined) {
+        let has_joined = state.partitions.get(topic).is_some_and(|joined| joined.contains(&partition));
+        let decided = match state.find_in_shared_epoch(who, open.last_marker, has_joined) {
             _ if planted(Bug::RestoreTearsTransactions) => None,
             None => state.outcome_of(who),
             Some(InSharedEpoch::Pending) => state.state.decided(),

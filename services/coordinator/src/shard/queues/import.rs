@@ -1,0 +1,65 @@
+//! Gives a queue its saved state in topics that are being restored.
+
+use super::{Context, topic_name};
+use crate::shard::saved_offsets::check_metadata;
+use crate::shard::{ClientOfCall, Shard, wire};
+use thalweg_proto::internal::v1 as internal;
+use thalweg_proto::internal::v1::{ImportQueue, QueueReply};
+use thalweg_queue_rules::{ImportedTopic, Queue, QueueImport, QueueRecord};
+use thalweg_types::{Refusal, TopicId};
+
+impl Shard {
+    /// Works also if the queue has workers. They get no job of a topic until its restore has finished.
+    pub(super) fn import_queue(
+        &mut self,
+        request: &ImportQueue,
+        client: &ClientOfCall,
+        cx: &mut Context<'_>,
+    ) -> Result<QueueReply, Refusal> {
+        check_metadata(request.metadata_version, cx.topics)?;
+        let import = decode(request, cx)?;
+        let room = self.queues.partition_room();
+        let value = match self.queues.all.get(cx.id) {
+            Some(entry) => entry.queue.imported_value(&import, false, room)?,
+            None if import.creates_queue() => {
+                self.check_new_queue()?;
+                Queue::default().imported_value(&import, true, room)?
+            }
+            None => return Ok(QueueReply::default()),
+        };
+        if request.validate_only {
+            return Ok(QueueReply::default());
+        }
+        self.open_queue(&[], client, cx)?;
+        self.in_queue(cx, |entry, time| {
+            entry.queue.import(&import, value, time);
+            entry.must_write = true;
+            Ok(QueueReply::default())
+        })
+    }
+}
+
+fn decode(request: &ImportQueue, cx: &Context<'_>) -> Result<QueueImport, Refusal> {
+    let mut part = Vec::new();
+    for record in &request.records {
+        let decoded = QueueRecord::decode(&record.key, Some(&record.value));
+        part.push(decoded.map_err(|error| wire::invalid("records", error.to_string()))?.change);
+    }
+    let mut topics = request.topics.iter().map(imported_topic).collect::<Result<Vec<_>, _>>()?;
+    let is_restoring = |id| cx.topics.image().topic_by_id(id).is_some_and(|topic| topic.is_restoring());
+    topics.retain(|topic| request.validate_only || is_restoring(topic.id));
+    Ok(QueueImport::new(part, topics))
+}
+
+fn imported_topic(topic: &internal::ImportedTopic) -> Result<ImportedTopic, Refusal> {
+    let id = |bytes: &[u8]| {
+        bytes.try_into().map(TopicId).map_err(|_| wire::invalid("topics", "an id has 16 bytes"))
+    };
+    Ok(ImportedTopic {
+        source_name: topic_name(&topic.source_name)?,
+        source_id: id(&topic.source_id)?,
+        name: topic_name(&topic.name)?,
+        id: id(&topic.id)?,
+        ends: topic.ends.iter().map(|end| (*end).max(0)).collect(),
+    })
+}

@@ -1,0 +1,66 @@
+//! Keeps a restored topic as protected as its original.
+
+use crate::{CALL_TIME, Cut, Mode, Parts, TopicCopy, TopicState, decode_part, encode_part};
+use bytes::Bytes;
+use std::sync::Arc;
+use thalweg_cluster_logs::{CallFuture, LocalBroker};
+use thalweg_proto::ApiError;
+use thalweg_types::access::{AccessChange, AccessRule, MAX_ACCESS_CHANGES};
+use tokio::time::Instant;
+
+/// The deny rules of topics. The only part has those of the cut.
+pub struct DenyRules(pub Arc<LocalBroker>);
+
+impl TopicState for DenyRules {
+    fn export<'a>(&'a self, cut: &'a dyn Cut, _: &'a [TopicCopy], parts: Parts) -> CallFuture<'a, ()> {
+        Box::pin(async move {
+            let image = self.0.context.metadata.snapshot();
+            // Rules outlive their topics, so the cluster's present ones are newer than any of its cuts.
+            let is_own = image.cluster_id().is_some_and(|id| *id.0 == *cut.cluster_id());
+            let mut rules = if is_own { Vec::new() } else { cut.access_rules() };
+            rules.retain(|rule| rule.deny);
+            parts.send(encode_part(&rules)).await;
+            Ok(())
+        })
+    }
+
+    fn import<'a>(&'a self, part: Bytes, topics: &'a [TopicCopy], mode: Mode) -> CallFuture<'a, ()> {
+        Box::pin(async move {
+            let saved: Vec<AccessRule> = decode_part(&part)?;
+            for topic in topics {
+                let image = self.0.context.metadata.snapshot();
+                if mode == Mode::Check || image.topic_by_id(topic.id).is_some_and(|own| own.is_restoring()) {
+                    protect_copy(&self.0, topic.source_name.as_str(), topic.name.as_str(), &saved, mode)
+                        .await?;
+                }
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Gives the name `copy` the deny rules that this cluster, or `saved`, has for the name `original`. Call it before
+/// clients can read the copy.
+///
+/// Errors: `POLICY_VIOLATION` if a rule would let somebody read the copy, but not the original.
+pub async fn protect_copy(
+    local: &LocalBroker,
+    original: &str,
+    copy: &str,
+    saved: &[AccessRule],
+    mode: Mode,
+) -> Result<(), ApiError> {
+    let rules = local.context.metadata.snapshot().authorizer().denials_for_copy(original, copy, saved)?;
+    if mode == Mode::Check {
+        return Ok(());
+    }
+    for some in rules.chunks(MAX_ACCESS_CHANGES) {
+        let changes = some.iter().cloned().map(AccessChange::AddRule).collect();
+        let version = local.controller.change_access(changes, CALL_TIME).await?;
+        local.wait_applied(version.get(), Instant::now() + CALL_TIME).await?;
+        for rule in some {
+            tracing::info!(%rule, original, "a restored topic has got a rule of its original");
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,208 @@
+//! A topic is more than its records. This crate carries the rest of its state to a restored topic
+//! (design/backup.md).
+//!
+//! ```text
+//!   Cut ─► TopicState::export ─► parts ─► TopicState::import ─► the feature's servers
+//! ```
+//! A restore supplies the [`Cut`], and calls [`States::transfer`] when the topics have all their records. It does not
+//! know what the parts mean.
+#![forbid(unsafe_code)]
+
+mod access;
+mod cut;
+
+pub use access::{DenyRules, protect_copy};
+pub use cut::{Cut, OpenTransaction, records_of, replay, shards, unreadable};
+
+use bytes::Bytes;
+use futures_util::future::try_join;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_cluster_logs::CallFuture;
+use thalweg_cluster_logs::caller::Caller;
+use thalweg_proto::ApiError;
+use thalweg_types::batch::RecordView;
+use thalweg_types::internal_topics::{DELAYED_TOPIC, OFFSETS_TOPIC, SCHEMAS_TOPIC};
+use thalweg_types::{ErrorCode, Offset, PartitionId, TopicId, TopicName, msgpack};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+/// The time limit of one call of an import. It is long enough for a change of coordinator.
+const CALL_TIME: Duration = Duration::from_secs(15);
+/// How many parts an export may be ahead of the import.
+const PARTS_AHEAD: usize = 4;
+
+/// The kinds of state that belong to a topic, besides its settings and what its log has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StateKind {
+    /// The rules that deny access to it.
+    DenyRules,
+    /// The schemas of its records.
+    Schemas,
+    /// The offsets and filters of its consumer groups.
+    Groups,
+    /// The settings, the progress and the dead jobs of its queues.
+    Queues,
+    /// The records that wait for it, and their message ids.
+    DelayedRecords,
+}
+
+impl StateKind {
+    /// All kinds, in the order of their import.
+    pub const ALL: [StateKind; 5] = [
+        StateKind::DenyRules,
+        StateKind::Schemas,
+        StateKind::Groups,
+        StateKind::Queues,
+        StateKind::DelayedRecords,
+    ];
+
+    /// The internal topic that stores it. `None`: it is in the metadata.
+    pub const fn log(self) -> Option<&'static str> {
+        match self {
+            StateKind::DenyRules => None,
+            StateKind::Schemas => Some(SCHEMAS_TOPIC),
+            StateKind::Groups | StateKind::Queues => Some(OFFSETS_TOPIC),
+            StateKind::DelayedRecords => Some(DELAYED_TOPIC),
+        }
+    }
+}
+
+/// A topic of a cut, and the topic that gets its state.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicCopy {
+    /// The name in the cut.
+    pub source_name: TopicName,
+    /// The id in the cut.
+    pub source_id: TopicId,
+    /// The name in this cluster.
+    pub name: TopicName,
+    /// The id in this cluster.
+    pub id: TopicId,
+    /// For each partition, the offset after its last record in the cut.
+    pub ends: Vec<Offset>,
+}
+
+/// What an import does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    /// It fails if the real import would, and changes nothing. The topics need not exist.
+    Check,
+    /// It stores the state. The topics exist, and are being restored.
+    Apply,
+}
+
+/// Tells to which topic a record of an internal topic belongs.
+pub type TopicOfRecord = fn(&RecordView<'_>) -> Option<TopicId>;
+
+/// The key and the value of a record of an internal topic.
+pub type StateRecord = (Vec<u8>, Option<Vec<u8>>);
+
+/// A feature's state of one [`StateKind`].
+pub trait TopicState: Send + Sync {
+    /// Sends the state that these topics have in a cut. The same cut always gives the same parts.
+    fn export<'a>(&'a self, cut: &'a dyn Cut, topics: &'a [TopicCopy], parts: Parts) -> CallFuture<'a, ()>;
+
+    /// Imports the next part of an export. All parts can be imported again from the first on, also by two brokers
+    /// at once. A late call changes nothing in a topic whose restore has ended.
+    fn import<'a>(&'a self, part: Bytes, topics: &'a [TopicCopy], mode: Mode) -> CallFuture<'a, ()>;
+
+    /// Whether this cluster's own state can be in the way of an import. If not, a check does not read the cut.
+    fn can_conflict(&self) -> bool {
+        true
+    }
+
+    /// The records that a shard's log needs after its end, if a new cluster takes over the whole log.
+    fn closing_records<'a>(
+        &'a self,
+        _cut: &'a dyn Cut,
+        _shard: PartitionId,
+    ) -> CallFuture<'a, Vec<StateRecord>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
+    /// Set if the log has the content of topics' records. A backup leaves out that of the topics that it lacks.
+    fn topic_of_record(&self) -> Option<TopicOfRecord> {
+        None
+    }
+}
+
+/// Takes the parts of an export.
+pub struct Parts(mpsc::Sender<Bytes>);
+
+impl Parts {
+    /// Waits until the import has room for a further part.
+    pub async fn send(&self, part: Bytes) {
+        // The import has failed, and the export is about to be dropped.
+        let _ = self.0.send(part).await;
+    }
+}
+
+/// The features of a broker that have state: one for each [`StateKind`].
+pub struct States(Vec<(StateKind, Arc<dyn TopicState>)>);
+
+impl States {
+    /// Asks `feature` for each kind.
+    pub fn new(feature: impl Fn(StateKind) -> Arc<dyn TopicState>) -> States {
+        States(StateKind::ALL.into_iter().map(|kind| (kind, feature(kind))).collect())
+    }
+
+    /// The features that store their state in this internal topic.
+    pub fn in_log<'a>(&'a self, topic: &'a str) -> impl Iterator<Item = &'a Arc<dyn TopicState>> {
+        self.0.iter().filter(move |(kind, _)| kind.log() == Some(topic)).map(|(_, state)| state)
+    }
+
+    /// The [`TopicState::topic_of_record`] of an internal topic.
+    pub fn topic_of_record(&self, topic: &str) -> Option<TopicOfRecord> {
+        self.in_log(topic).find_map(|state| state.topic_of_record())
+    }
+
+    /// Exports some kinds of state from a cut, and imports them. After an error, a part of them may be imported.
+    pub async fn transfer(
+        &self,
+        kinds: &[StateKind],
+        cut: &dyn Cut,
+        topics: &[TopicCopy],
+        mode: Mode,
+    ) -> Result<(), ApiError> {
+        for (kind, state) in &self.0 {
+            if !kinds.contains(kind) || (mode == Mode::Check && !state.can_conflict()) {
+                continue;
+            }
+            let (sender, mut receiver) = mpsc::channel(PARTS_AHEAD);
+            let import = async move {
+                while let Some(part) = receiver.recv().await {
+                    state.import(part, topics, mode).await?;
+                }
+                Ok(())
+            };
+            try_join(import, state.export(cut, topics, Parts(sender))).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The caller of one call of an import.
+pub fn caller() -> Caller {
+    Caller::of_broker(Instant::now() + CALL_TIME)
+}
+
+/// A part with a value, as MessagePack.
+pub fn encode_part(value: &impl Serialize) -> Bytes {
+    let mut bytes = Vec::new();
+    msgpack::write(&mut bytes, value);
+    bytes.into()
+}
+
+/// Decodes the result of [`encode_part`].
+pub fn decode_part<T: DeserializeOwned>(part: &[u8]) -> Result<T, ApiError> {
+    msgpack::read(part).map(|(value, _)| value).map_err(malformed_part)
+}
+
+/// The error for a part that no export has made.
+pub fn malformed_part(cause: impl Display) -> ApiError {
+    ApiError::new(ErrorCode::Unsupported, format!("a part of the saved state is not understood: {cause}"))
+}

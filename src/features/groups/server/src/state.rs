@@ -1,0 +1,227 @@
+//! Exports and imports the state of consumer groups: their offsets and their filters.
+
+use crate::{Groups, call};
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use thalweg_cluster_logs::CallFuture;
+use thalweg_group_rules::records::GroupValue;
+use thalweg_group_rules::{Change, CommittedOffset, Group, GroupRecord};
+use thalweg_proto::internal::v1::MirroredOffsets;
+use thalweg_proto::{ApiError, v1};
+use thalweg_state_transfer::{
+    Cut, Mode, OpenTransaction, Parts, StateRecord, TopicCopy, TopicState, caller, decode_part, encode_part,
+    replay, shards,
+};
+use thalweg_types::group::GroupId;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::transaction::{EndMarker, UNKNOWN_MARKER};
+use thalweg_types::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, Timestamp, TopicId};
+
+/// The most offsets in one call. With the longest metadata that Kafka allows, it has less than 4 MiB.
+const OFFSETS_PER_CALL: usize = 100;
+/// The number of calls in a part. They run at the same time.
+const CALLS_PER_PART: usize = 32;
+
+/// Some offsets of a group. A part is a list of these.
+#[derive(Serialize, Deserialize)]
+struct SavedGroup {
+    id: String,
+    filter: String,
+    offsets: Vec<SavedOffset>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct SavedOffset {
+    topic: TopicId,
+    partition: PartitionId,
+    offset: Offset,
+    leader_epoch: LeaderEpoch,
+    metadata: String,
+}
+
+impl TopicState for Groups {
+    fn export<'a>(&'a self, cut: &'a dyn Cut, topics: &'a [TopicCopy], parts: Parts) -> CallFuture<'a, ()> {
+        Box::pin(async move {
+            for shard in shards(cut, OFFSETS_TOPIC) {
+                let mut saved = Vec::new();
+                for (id, group) in SavedShard::load(cut, shard).await?.groups {
+                    for offsets in offsets_in(&group, topics).chunks(OFFSETS_PER_CALL) {
+                        let filter = group.filter.clone();
+                        saved.push(SavedGroup { id: id.to_string(), filter, offsets: offsets.to_vec() });
+                    }
+                }
+                for part in saved.chunks(CALLS_PER_PART) {
+                    parts.send(encode_part(&part)).await;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn import<'a>(&'a self, part: Bytes, topics: &'a [TopicCopy], mode: Mode) -> CallFuture<'a, ()> {
+        Box::pin(async move {
+            let saved: Vec<SavedGroup> = decode_part(&part)?;
+            let imports = Vec::from_iter(saved.iter().map(|group| import_group(self, group, topics, mode)));
+            stream::iter(imports).buffer_unordered(CALLS_PER_PART).try_collect().await
+        })
+    }
+
+    fn closing_records<'a>(
+        &'a self,
+        cut: &'a dyn Cut,
+        shard: PartitionId,
+    ) -> CallFuture<'a, Vec<StateRecord>> {
+        Box::pin(async move {
+            Ok(SavedShard::load(cut, shard).await?.closing.iter().map(GroupRecord::encode).collect())
+        })
+    }
+}
+
+async fn import_group(
+    groups: &Groups,
+    saved: &SavedGroup,
+    topics: &[TopicCopy],
+    mode: Mode,
+) -> Result<(), ApiError> {
+    let to_commit = |one: &SavedOffset| {
+        let topic = topics.iter().find(|topic| topic.source_id == one.topic)?;
+        Some(v1::OffsetToCommit {
+            topic: topic.name.to_string(),
+            topic_id: topic.id.0.to_vec().into(),
+            partition: one.partition.get(),
+            offset: one.offset.get(),
+            metadata: one.metadata.clone(),
+            leader_epoch: (one.leader_epoch != LeaderEpoch::NONE).then(|| one.leader_epoch.get()),
+        })
+    };
+    let offsets = match mode {
+        // The coordinator still checks that the id is free, or that of a group.
+        Mode::Check => Vec::new(),
+        Mode::Apply => saved.offsets.iter().filter_map(to_commit).collect(),
+    };
+    let request = v1::CommitOffsetsRequest { group_id: saved.id.clone(), offsets, ..Default::default() };
+    let filter = Some(saved.filter.clone());
+    let error = match call::restore(groups, &caller(), request, filter, MirroredOffsets::Unspecified).await {
+        Ok(response) => {
+            response.results.iter().find_map(|result| result.error.as_ref()).map(ApiError::from_proto)
+        }
+        Err(error) => Some(error),
+    };
+    error.map_or(Ok(()), |error| {
+        let message = format!("the group {} cannot get its offsets: {}", saved.id, error.message);
+        Err(ApiError::new(error.code, message).with_field("without_groups"))
+    })
+}
+
+fn offsets_in(group: &Group, topics: &[TopicCopy]) -> Vec<SavedOffset> {
+    let mut offsets = Vec::new();
+    for topic in topics {
+        let partition =
+            |index: usize| (topic.source_name.clone(), PartitionId(i32::try_from(index).unwrap_or(i32::MAX)));
+        for ((_, partition), committed) in group.offsets.range(partition(0)..partition(topic.ends.len())) {
+            if committed.is_of(topic.source_id) && committed.offset >= Offset::ZERO {
+                offsets.push(SavedOffset {
+                    topic: topic.source_id,
+                    partition: *partition,
+                    offset: committed.offset,
+                    leader_epoch: committed.leader_epoch,
+                    metadata: committed.metadata.to_string(),
+                });
+            }
+        }
+    }
+    offsets
+}
+
+/// The groups in one shard of a cut, after their transactions have ended and their members are gone.
+struct SavedShard {
+    groups: BTreeMap<GroupId, Group>,
+    /// The records that lead from the saved log to this state.
+    closing: Vec<GroupRecord>,
+}
+
+impl SavedShard {
+    async fn load(cut: &dyn Cut, shard: PartitionId) -> Result<SavedShard, ApiError> {
+        let mut groups = BTreeMap::<GroupId, Group>::new();
+        let apply = |key: &[u8], value: Option<&[u8]>| {
+            let GroupRecord { group, change } = GroupRecord::decode(key, value)?;
+            groups.entry(group).or_default().replay(&change);
+            Ok(())
+        };
+        replay(cut, OFFSETS_TOPIC, shard, apply).await?;
+        groups.values_mut().for_each(Group::replayed);
+        groups.retain(|_, group| !group.is_empty());
+
+        let mut closing = Vec::new();
+        for (id, group) in &mut groups {
+            let mut apply = |group: &mut Group, changes: Vec<Change>| {
+                for change in changes {
+                    group.replay(&change);
+                    closing.push(GroupRecord { group: id.clone(), change });
+                }
+            };
+            for open in open_transactions(group) {
+                let marker = EndMarker {
+                    producer_id: open.producer_id,
+                    producer_epoch: ProducerEpoch(open.producer_epoch.get().saturating_add(1)),
+                    outcome: cut.outcome(OFFSETS_TOPIC, shard, open).await?,
+                    coordinator_epoch: 0,
+                    keeps_epoch: false,
+                    began_after: None,
+                };
+                apply(group, group.end_transaction(&marker));
+            }
+            apply(group, limited_offsets(group, cut));
+            apply(group, without_members(group, cut.restored_at()));
+        }
+        Ok(SavedShard { groups, closing })
+    }
+}
+
+/// The transactions that have offsets in the group, the earlier epoch of a producer first.
+fn open_transactions(group: &Group) -> Vec<OpenTransaction> {
+    let mut open = BTreeMap::new();
+    // A superseded offset can belong to an earlier transaction of the same epoch. Its outcome does not matter.
+    for (_, pending) in group.pending.iter() {
+        let last_marker = open.entry((pending.producer_id, pending.producer_epoch)).or_insert(UNKNOWN_MARKER);
+        if !pending.is_superseded {
+            *last_marker = pending.last_marker.unwrap_or(UNKNOWN_MARKER);
+        }
+    }
+    let transaction = |((producer_id, producer_epoch), last_marker)| OpenTransaction {
+        producer_id,
+        producer_epoch,
+        last_marker,
+    };
+    open.into_iter().map(transaction).collect()
+}
+
+/// A group that has passed the end of an incomplete partition would skip its next records.
+fn limited_offsets(group: &Group, cut: &dyn Cut) -> Vec<Change> {
+    let mut changes = Vec::new();
+    for ((name, index), offset) in &group.offsets {
+        if let Some((topic, end)) = cut.early_end(name.as_str(), *index)
+            && offset.is_of(topic)
+            && offset.offset > end
+        {
+            let limited = CommittedOffset { offset: end, leader_epoch: LeaderEpoch::NONE, ..offset.clone() };
+            changes.push(Change::Offset(name.clone(), *index, Some(limited)));
+        }
+    }
+    changes
+}
+
+/// A member that is still running could commit a position beyond the restored end.
+fn without_members(group: &Group, now: Timestamp) -> Vec<Change> {
+    let mut changes = group.removal_changes(&Vec::from_iter(group.members.keys().cloned()), now);
+    if group.classic.is_some() {
+        changes.push(Change::Classic(None));
+    }
+    // The offsets of an old cut must not expire before their consumers have had time to start.
+    if group.members.is_empty() {
+        changes.push(Change::Group(Some(GroupValue { empty_since: Some(now), ..group.value() })));
+    }
+    changes
+}

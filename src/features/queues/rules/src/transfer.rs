@@ -1,0 +1,274 @@
+//! Takes a queue's state in some topics out of a saved log, and gives it to a queue in the restored topics.
+
+use super::dead::Place;
+use super::marks::{Mark, MarkKey, Marks};
+use super::orders::OrderState;
+use super::partition::{Partition, Step};
+use super::state::{Queue, Time, reads_own_dead_letters};
+use super::stored::{Cursor, Page, QueueChange, QueueValue, TopicOrigin};
+use std::collections::{BTreeMap, BTreeSet};
+use thalweg_types::queue::MAX_TOPICS;
+use thalweg_types::queue::settings::{PAUSED, Settings};
+use thalweg_types::{ErrorCode, Refusal, TopicId, TopicIdPartition, TopicName};
+
+/// The most changes in a part, besides those that each part repeats.
+const CHANGES_IN_PART: usize = 1_000;
+/// The size of the pages at which a part is full.
+const PAGE_BYTES_IN_PART: usize = 256 << 10;
+/// The most earlier ids that a queue remembers of a topic.
+const MAX_ORIGINS: usize = 8;
+
+/// The records that a saved log has of one queue.
+#[derive(Debug, Default)]
+pub struct SavedQueue {
+    value: Option<QueueValue>,
+    cursors: BTreeMap<TopicIdPartition, Cursor>,
+    pages: BTreeMap<(TopicIdPartition, u32), Page>,
+    marks: BTreeMap<MarkKey, u128>,
+}
+
+/// A topic that gets the saved state of another one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ImportedTopic {
+    /// The name of the saved topic.
+    pub source_name: TopicName,
+    /// Its id.
+    pub source_id: TopicId,
+    /// The name of the restored topic.
+    pub name: TopicName,
+    /// Its id.
+    pub id: TopicId,
+    /// For each partition, the offset below which both topics have the same records.
+    pub ends: Vec<i64>,
+}
+
+/// One part of a [`SavedQueue`], and the topics that get it.
+#[derive(Debug)]
+pub struct QueueImport {
+    saved: SavedQueue,
+    topics: BTreeMap<TopicId, ImportedTopic>,
+}
+
+fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
+    match value {
+        Some(value) => map.insert(key, value),
+        None => map.remove(&key),
+    };
+}
+
+impl SavedQueue {
+    /// Applies a record of the log.
+    pub fn replay(&mut self, change: QueueChange) {
+        match change {
+            QueueChange::Queue(value) => self.value = value,
+            QueueChange::Cursor(at, cursor) => set(&mut self.cursors, at, cursor),
+            QueueChange::Page(at, slot, page) => set(&mut self.pages, (at, slot), page),
+            QueueChange::Marks(key, word) => set(&mut self.marks, key, word),
+        }
+    }
+
+    /// The state in these topics, as parts that can be imported one by one. Empty if the queue has nothing to do
+    /// with them.
+    pub fn into_parts(self, topics: &BTreeMap<TopicId, &TopicName>) -> Vec<Vec<QueueChange>> {
+        let Some(value) = self.value else { return Vec::new() };
+        let is_wanted = |at: TopicIdPartition| topics.contains_key(&at.topic);
+        let mut changes = Vec::new();
+        changes
+            .extend(self.cursors.iter().map(|(at, cursor)| (*at, QueueChange::Cursor(*at, Some(*cursor)))));
+        changes.extend(
+            self.pages.into_iter().map(|((at, slot), page)| (at, QueueChange::Page(at, slot, Some(page)))),
+        );
+        changes.extend(
+            self.marks.iter().map(|(key, word)| (key.partition(), QueueChange::Marks(*key, Some(*word)))),
+        );
+        changes.retain(|(at, _)| is_wanted(*at));
+        changes.sort_by_key(|(at, _)| *at);
+        if changes.is_empty() && !topics.values().any(|name| value.topics.contains_key(*name)) {
+            return Vec::new();
+        }
+
+        let floors = self.marks.iter().filter(|(key, _)| key.mark() == Mark::Handled && key.is_floor());
+        let mut head = vec![QueueChange::Queue(Some(value))];
+        head.extend(floors.map(|(key, word)| QueueChange::Marks(*key, Some(*word))));
+        let mut parts = Vec::new();
+        let mut part = head.clone();
+        let mut page_bytes = 0;
+        for (at, change) in changes {
+            if part.len() >= head.len() + CHANGES_IN_PART || page_bytes >= PAGE_BYTES_IN_PART {
+                parts.push(std::mem::replace(&mut part, head.clone()));
+                part.push(QueueChange::Cursor(at, self.cursors.get(&at).copied()));
+                page_bytes = 0;
+            }
+            if let QueueChange::Page(_, _, Some(page)) = &change {
+                page_bytes += page.bytes();
+            }
+            part.push(change);
+        }
+        parts.push(part);
+        parts
+    }
+}
+
+impl ImportedTopic {
+    fn keeps_name(&self) -> bool {
+        self.name == self.source_name
+    }
+
+    fn end_of(&self, at: TopicIdPartition) -> Option<i64> {
+        self.ends.get(usize::try_from(at.partition.get()).ok()?).copied()
+    }
+}
+
+impl QueueImport {
+    /// The import of one result of [`SavedQueue::into_parts`].
+    pub fn new(part: Vec<QueueChange>, topics: Vec<ImportedTopic>) -> QueueImport {
+        let mut saved = SavedQueue::default();
+        part.into_iter().for_each(|change| saved.replay(change));
+        QueueImport { saved, topics: topics.into_iter().map(|topic| (topic.source_id, topic)).collect() }
+    }
+
+    /// Whether a queue that does not exist is created. One that has only written dead letters to the topics is not.
+    pub fn creates_queue(&self) -> bool {
+        self.read_topics().next().is_some() || self.partitions().next().is_some()
+    }
+
+    /// The topics that the saved queue has read, and that keep their names. It does not read a copy under another name
+    /// until a worker asks for that, or it would run each job twice.
+    fn read_topics(&self) -> impl Iterator<Item = &ImportedTopic> {
+        let has_read = |name| self.saved.value.as_ref().is_some_and(|value| value.topics.contains_key(name));
+        self.topics.values().filter(move |topic| topic.keeps_name() && has_read(&topic.name))
+    }
+
+    /// The restored partitions that get a cursor, each with the saved partition and that cursor.
+    fn partitions(&self) -> impl Iterator<Item = (TopicIdPartition, TopicIdPartition, Cursor)> {
+        self.saved.cursors.iter().filter_map(|(source, saved)| {
+            let topic = self.topics.get(&source.topic)?;
+            let end = topic.end_of(*source)?;
+            let mut cursor = *saved;
+            // A partial point lacks records that the queue had scanned. New records get their offsets.
+            if cursor.next > end {
+                cursor =
+                    Cursor { next: end, epoch: None, delivered_end: cursor.delivered_end.min(end), ..cursor };
+            }
+            Some((TopicIdPartition { topic: topic.id, ..*source }, *source, cursor))
+        })
+    }
+
+    /// The earlier ids of a restored topic.
+    fn origins_of(&self, topic: &ImportedTopic) -> Vec<TopicOrigin> {
+        let saved = self.saved.value.iter().flat_map(|value| &value.origins);
+        let mut origins = Vec::from_iter(saved.filter(|origin| origin.topic == topic.source_id).cloned());
+        origins.push(TopicOrigin { topic: topic.id, earlier: topic.source_id, ends: topic.ends.clone() });
+        for origin in &mut origins {
+            origin.topic = topic.id;
+            origin.ends = origin.ends.iter().zip(&topic.ends).map(|(one, other)| *one.min(other)).collect();
+        }
+        origins.split_off(origins.len().saturating_sub(MAX_ORIGINS))
+    }
+}
+
+impl Queue {
+    /// The value that the queue has after an import. `is_new`: the import creates the queue. `room` is the number of
+    /// partitions that it may add.
+    ///
+    /// A queue that serves other topics keeps its settings. Otherwise it gets the saved ones, but stays paused.
+    ///
+    /// Errors: `POLICY_VIOLATION`.
+    pub fn imported_value(
+        &self,
+        import: &QueueImport,
+        is_new: bool,
+        room: usize,
+    ) -> Result<QueueValue, Refusal> {
+        let mut value = self.value.clone();
+        let Some(saved) = &import.saved.value else { return Ok(value) };
+        if is_new || (self.served_topics().next().is_none() && import.read_topics().next().is_some()) {
+            value = QueueValue { topics: value.topics, origins: value.origins, ..saved.clone() };
+            if self.settings.is_paused {
+                value.overrides.insert(PAUSED.to_owned(), true.to_string());
+            }
+        }
+        for topic in import.read_topics() {
+            let first_seen = saved.topics.get(&topic.name).copied().flatten();
+            let count = first_seen.filter(|(id, _)| *id == topic.source_id).map(|(_, count)| count);
+            value.topics.insert(topic.name.clone(), count.map(|count| (topic.id, count)));
+            value.origins.retain(|origin| origin.topic != topic.id);
+            value.origins.extend(import.origins_of(topic));
+        }
+
+        let settings = Settings::of(&value.overrides, value.is_from_kafka);
+        if let Some(topic) = settings.dead_letter_topic.filter(|topic| value.topics.contains_key(topic)) {
+            return Err(reads_own_dead_letters(ErrorCode::PolicyViolation, "topics", &topic));
+        }
+        let added = import.partitions().filter(|(at, ..)| !self.partitions.contains_key(at)).count();
+        if value.topics.len() > MAX_TOPICS || added > room {
+            let message = "the queue or its shard has no room for further topics; delete a queue";
+            return Err(Refusal::field(ErrorCode::PolicyViolation, "topics", message));
+        }
+        Ok(value)
+    }
+
+    /// Applies an import with the result of [`imported_value`](Self::imported_value). It can be repeated, and leaves
+    /// out the partitions in which the queue has come further.
+    pub fn import(&mut self, import: &QueueImport, value: QueueValue, now: Time) {
+        let Some(saved) = &import.saved.value else { return };
+        let saved_settings = Settings::of(&saved.overrides, saved.is_from_kafka);
+        self.configure(value, now);
+        let mut passed = BTreeSet::new();
+        for (at, source, cursor) in import.partitions() {
+            if self.partitions.entry(at).or_default().has_passed(&cursor) {
+                passed.insert(source);
+                continue;
+            }
+            let pages = import.saved.pages.range((source, 0)..=(source, u32::MAX)).map(|(_, page)| page);
+            self.change(at, now, |partition, step| partition.import(cursor, pages, &saved_settings, step));
+        }
+
+        let mut saved_marks = Marks::default();
+        for (key, word) in &import.saved.marks {
+            saved_marks.replay(*key, Some(*word));
+            if let Some(topic) = import.topics.get(&key.partition().topic)
+                && !passed.contains(&key.partition())
+            {
+                self.marks.import(key.in_topic(topic.id), *word);
+            }
+        }
+        // Jobs that were redriven after the state was saved are dead again, so a redrive must read their letters.
+        if import.read_topics().next().is_some() {
+            self.marks.lower_handled_floors(&saved_marks);
+        }
+    }
+
+    /// The record of the restored `topic` that was at this place in an earlier topic.
+    pub fn restored_record(&self, earlier: Place, topic: TopicId) -> Option<Place> {
+        let is_meant = |origin: &&TopicOrigin| origin.topic == topic && origin.earlier == earlier.at.topic;
+        let ends = &self.value.origins.iter().find(is_meant)?.ends;
+        let end = ends.get(usize::try_from(earlier.at.partition.get()).ok()?)?;
+        (earlier.offset < *end).then_some(Place { at: TopicIdPartition { topic, ..earlier.at }, ..earlier })
+    }
+}
+
+impl Partition {
+    /// Whether workers have worked here since the import of this cursor.
+    fn has_passed(&self, imported: &Cursor) -> bool {
+        self.cursor.is_some_and(|own| {
+            own.delivered_end > imported.delivered_end || own.totals.accepted > imported.totals.accepted
+        })
+    }
+
+    /// Takes a cursor and pages that a queue with the settings `saved_with` has stored.
+    fn import<'a>(
+        &mut self,
+        cursor: Cursor,
+        pages: impl Iterator<Item = &'a Page>,
+        saved_with: &Settings,
+        step: &mut Step<'_>,
+    ) {
+        self.cursor = Some(cursor);
+        self.order_state = OrderState::new(step);
+        for page in pages {
+            self.import_page(page, step);
+        }
+        self.scan_again(saved_with, step);
+    }
+}

@@ -1,0 +1,197 @@
+//! Each kind of state returns with each kind of restore. A new [`StateKind`] does not compile until it is here.
+
+use super::{read, read_exactly, start, take_point};
+use crate::harness::{Commands, Dev, Store, eventually};
+use serde_json::{Value, json};
+use thalweg_state_transfer::StateKind;
+
+/// Rejects the job `dead`, postpones `later`, and prints and accepts the others.
+const HANDLER: &str = "read job; case $job in dead) exit 65;; later) exit 75;; *) echo $job;; esac";
+
+/// Creates the topic `t` with every kind of state, and its dead-letter topic.
+fn build(dev: &Dev) {
+    dev.ok("topic create t --partitions 1 -c retention.ms=1d");
+    dev.ok("topic create failed --partitions 1");
+    dev.write("t -H kind=job", "later\ndead\ndone\n");
+    dev.write("t --message-id one", "note\n");
+    for kind in StateKind::ALL {
+        match kind {
+            StateKind::DenyRules => _ = dev.ok("acl add analyst read t --deny"),
+            StateKind::Schemas => {
+                dev.command("schema register t-value - --format avro").input(r#""string""#).run().ok();
+            }
+            StateKind::Groups => {
+                dev.ok("group configure g --filter header.kind=job");
+                dev.ok("group reset-offsets g --topic t --to-offset 2 --execute");
+            }
+            StateKind::Queues => {
+                dev.ok("queue configure q --topic t --filter header.kind=job --dead-letter-topic failed");
+                dev.ok("topic alter t -c retention.queues=q");
+                dev.command("queue work q t -n 3 --snooze 1h").args(["--", "sh", "-c", HANDLER]).run().ok();
+                dev.ok("queue pause q");
+                dev.write("t -H kind=job", "waiting\n");
+                eventually("the dead letter is written", || (read(dev, "failed") == "dead\n").then_some(()));
+            }
+            StateKind::DelayedRecords => {
+                dev.write("t -H kind=job --delay 1h --delay-id kept --message-id two", "reminder\n");
+                dev.write("t -H kind=job --delay 1h --delay-id cancelled", "cancelled\n");
+                dev.ok("delayed cancel t cancelled");
+            }
+        }
+    }
+}
+
+/// Changes every kind of state after the point.
+fn go_on(dev: &Dev) {
+    dev.ok("queue resume q");
+    dev.ok("queue retry q --from-dead-letter-topic");
+    assert_eq!(work(dev, "t", 2), "waiting\ndead\n");
+    dev.ok("queue configure q --unset share.filter");
+    dev.ok("group configure g --no-filter");
+    dev.ok("consume t --group g --until-end");
+    dev.ok("delayed cancel t kept");
+    dev.ok("schema delete t-value");
+    dev.ok("schema delete t-value --permanent");
+}
+
+/// The next jobs of the queue.
+#[track_caller]
+fn work(dev: &Dev, topic: &str, count: usize) -> String {
+    dev.ok(&format!("queue work q {topic} -j 1 -n {count}"))
+}
+
+fn fields(value: &Value, names: &[&str]) -> Value {
+    let field = |name: &&str| value.get(name).unwrap_or_else(|| panic!("{value} lacks {name}")).clone();
+    names.iter().map(field).collect()
+}
+
+/// What the API shows of one kind of state, without the topic's name.
+fn describe(dev: &Dev, kind: StateKind, topic: &str) -> Value {
+    let of_topic = |list: &Value, names: &[&str]| -> Value {
+        let entries = list.as_array().unwrap().iter().filter(|one| one["topic"] == topic);
+        let entries = Vec::from_iter(entries.map(|one| fields(one, names)));
+        assert!(!entries.is_empty(), "{kind:?}: {list}");
+        entries.into()
+    };
+    match kind {
+        StateKind::DenyRules => {
+            let name = format!("\"{topic}\"");
+            let rules = dev.ok("acl list");
+            rules.lines().filter_map(|line| line.strip_suffix(&name)).collect()
+        }
+        StateKind::Schemas => fields(&dev.json("schema show t-value"), &["id", "version", "schema"]),
+        StateKind::Groups => {
+            let offsets = of_topic(&dev.json("group describe g")["partitions"], &["partition", "current_offset"]);
+            json!([dev.json("group configure g")["filter"], offsets])
+        }
+        StateKind::Queues => {
+            let counts = ["start_offset", "waiting", "retrying", "dead", "dead_total", "accepted_total"];
+            let queue = dev.json("queue describe q");
+            let dead = of_topic(&dev.json("queue dead q"), &["offset", "reason"]);
+            json!([queue["settings"], of_topic(&queue["partitions"], &counts), dead])
+        }
+        StateKind::DelayedRecords => {
+            let listed = dev.ok(&format!("delayed list {topic} -o json"));
+            let records = listed.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+            records.map(|record| fields(&record, &["id", "due_ms", "value", "headers"])).collect()
+        }
+    }
+}
+
+fn describe_all(dev: &Dev, topic: &str) -> Vec<Value> {
+    let records = read_exactly(dev, topic).join("\n").replace(&format!("\"topic\":\"{topic}\""), "");
+    let mut all = vec![json!(records), dev.json(&format!("topic describe {topic}"))["configs"].clone()];
+    all.extend(StateKind::ALL.map(|kind| describe(dev, kind, topic)));
+    assert!(all.iter().all(|one| *one != json!([]) && !one.is_null()), "{all:?}");
+    all
+}
+
+/// Does the work that was waiting at the point. Each job and each record must come exactly once.
+fn finish_work(dev: &Dev, topic: &str) {
+    assert_eq!(dev.ok(&format!("consume {topic} --group g --until-end")), "done\nwaiting\n");
+    dev.write(&format!("{topic} --message-id one"), "note\n");
+    dev.write(&format!("{topic} -H kind=job --delay 1h --delay-id kept --message-id two"), "reminder\n");
+    dev.ok("queue resume q");
+    assert_eq!(work(dev, topic, 1), "waiting\n");
+    match topic {
+        "t" => dev.ok("queue retry q --from-dead-letter-topic"),
+        // The dead letter is that of the original.
+        _ => dev.ok(&format!("queue retry q --topic {topic}")),
+    };
+    assert_eq!(work(dev, topic, 1), "dead\n");
+    dev.ok(&format!("delayed reschedule {topic} kept --delay 0s"));
+    assert_eq!(work(dev, topic, 1), "reminder\n");
+    assert_eq!(dev.ok(&format!("queue work q {topic} --timeout-ms 500")), "");
+    assert_eq!(read(dev, topic), "later\ndead\ndone\nnote\nwaiting\nreminder\n");
+}
+
+/// The cluster and the topic in which the state is after a restore.
+type Restore = fn(Dev, &Store) -> (Dev, &'static str);
+
+fn check(restore: Restore) {
+    let store = Store::folder();
+    let dev = start(&store);
+    build(&dev);
+    let at_point = describe_all(&dev, "t");
+    take_point(&dev);
+    let (mut dev, topic) = restore(dev, &store);
+    assert_eq!(describe_all(&dev, topic), at_point);
+    dev.kill();
+    dev.restart();
+    assert_eq!(describe_all(&dev, topic), at_point);
+    finish_work(&dev, topic);
+}
+
+#[test]
+#[ignore = "slow"]
+fn all_state_returns_with_the_whole_cluster() {
+    check(|old, store| {
+        go_on(&old);
+        (super::replace(store, old), "t")
+    });
+}
+
+#[test]
+fn all_state_returns_with_a_purged_topic() {
+    check(|dev, _| {
+        go_on(&dev);
+        dev.ok("topic delete t --purge");
+        dev.ok("backup restore t");
+        (dev, "t")
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn all_state_returns_with_a_topic_that_is_restored_twice() {
+    check(|dev, _| {
+        for _ in 0..2 {
+            go_on(&dev);
+            dev.ok("topic delete t --purge");
+            dev.ok("backup restore t");
+            take_point(&dev);
+        }
+        (dev, "t")
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn all_state_returns_with_topics_in_another_cluster() {
+    check(|_, store| {
+        let dev = start(store);
+        dev.ok("backup restore t failed");
+        (dev, "t")
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn all_state_returns_under_another_name() {
+    check(|dev, _| {
+        dev.ok("backup restore t --as copy");
+        assert!(!dev.ok("queue describe q").contains("copy"), "the queue would run each job twice");
+        dev.ok("queue configure q --topic copy");
+        (dev, "copy")
+    });
+}
