@@ -82,6 +82,33 @@ fn the_series_from_before_a_loss_of_metadata_needs_a_choice_and_expires() {
 
 #[test]
 #[ignore = "slow"]
+fn a_copy_with_recovered_metadata_keeps_the_point_whose_records_it_lacks() {
+    let store = Store::folder();
+    let mut original = start_with(&store, &[("THALWEG_BACKUP_RETENTION", "1ms")]);
+    original.ok("topic create t --partitions 1");
+    original.stop();
+    let controller = tempfile::tempdir().unwrap();
+    copy_folder(&original.data_dir().join("controller"), controller.path());
+    original.restart();
+    original.ok("topic create later --partitions 1");
+    let mut copy = start_copy(&store, &mut original);
+    copy.stop();
+    copy_folder(controller.path(), &copy.data_dir().join("controller"));
+    copy.restart();
+    original.write("t", "real\n");
+    take_point(&original);
+
+    for _ in 0..3 {
+        eventually("the copy takes a point", || {
+            (copy.command("backup create").run().code == 0).then_some(())
+        });
+    }
+    original.ok("backup restore t=saved");
+    assert_eq!(read(&original, "saved"), "real\n");
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_point_after_each_rollback_has_the_topics_records() {
     let store = Store::folder();
     let dev = start(&store);
@@ -113,6 +140,10 @@ fn the_last_point_before_a_lost_disk_stays_until_the_loss_is_accepted() {
     let good = take_point(&cluster)["point"]["id"].clone();
     cluster.broker(2).kill();
     std::fs::remove_dir_all(cluster.broker_dir(2)).unwrap();
+    eventually("a point is partial", || {
+        cluster.command("backup create").run();
+        (cluster.json("backup list")[0]["state"] == "partial").then_some(())
+    });
     cluster.broker(2).start();
     eventually("the empty replica leads", || {
         cluster.command("topic elect-leaders t --unclean").run().text().contains("elected").then_some(())

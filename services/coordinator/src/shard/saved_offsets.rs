@@ -175,10 +175,10 @@ pub(super) fn check_metadata(version: u64, topics: &dyn ImageTopics) -> Result<(
     Ok(())
 }
 
-/// Whether the group has passed its saved offset in a topic that a backup restores. The topic's id is new, so this
-/// happens only if the controllers were restored to a moment during the restore.
+/// Whether the group has reached its saved offset in a topic that a backup restores. The topic's id is new, so the
+/// call is a repeated one, or the controllers were restored to a moment during the restore.
 fn has_read_on(group: &Group, topic: &TopicImage, saved: &v1::OffsetToCommit) -> bool {
     let committed = group.offsets.get(&(topic.name.clone(), PartitionId(saved.partition)));
     topic.is_restoring()
-        && committed.is_some_and(|own| own.topic == Some(topic.id) && own.offset.get() > saved.offset)
+        && committed.is_some_and(|own| own.topic == Some(topic.id) && own.offset.get() >= saved.offset)
 }

@@ -9,6 +9,8 @@ use thalweg_types::planted::{Bug, planted};
 
 /// The most points that one round tries to delete. A store may refuse all deletions for months.
 const MAX_DELETED_POINTS: usize = 1_000;
+/// The least age at which the upload of a first point counts as abandoned. A copy of the cluster may run it.
+const ABANDONED_AFTER_MS: i64 = 24 * 60 * 60 * 1_000;
 
 /// The points that are not needed to restore the cluster to any time from `cutoff` on. `points` is ordered by id.
 /// The newest complete point before that time stays, and so does the newest point.
@@ -48,7 +50,10 @@ impl Expiry<'_> {
     }
 
     async fn expire_earlier(&self, series: &Series, current_points: &[PointKey]) -> Result<(), TierError> {
-        let Some((last, point)) = series.newest_readable().await? else { return Ok(()) };
+        let Some((last, point)) = series.newest_readable().await? else {
+            let cutoff = self.cutoff(self.retention_ms.max(ABANDONED_AFTER_MS));
+            return delete_if_without_points(series, PointId(cutoff.as_millis())).await;
+        };
         let is_predecessor = point.is_before_recovery_of(self.image) && last.id < self.current.first;
         // If a copy of the cluster has continued the series, only the copy's points replace the earlier ones.
         let has_ended = is_predecessor || point.is_in_history_of(self.image);
@@ -67,16 +72,14 @@ impl Expiry<'_> {
     ) -> Result<(), TierError> {
         let store = &*series.store.objects;
         let due = self.due(series, points, successors, is_predecessor).await?;
-        if !due.is_empty() && due.len() == points.len() {
-            // Nobody looks into a series without points, so its objects go first.
-            let objects = series.object_sizes().await?.into_keys().map(|object| series.object_path(object));
-            thalweg_object_store::delete(store, objects.collect()).await?;
-        }
         let mut deleted = Ok(());
         if !due.is_empty() {
             deleted =
                 thalweg_object_store::delete(store, due.iter().map(|key| series.point_path(*key)).collect())
                     .await;
+        }
+        if let Some(last) = due.last().filter(|_| due.len() == points.len()) {
+            deleted = deleted.and(delete_if_without_points(series, PointId(last.id.0 + 1)).await);
         }
         deleted.and(delete_unused_objects(series, self.cutoff(self.retention_ms)).await)
     }
@@ -123,6 +126,16 @@ impl Expiry<'_> {
     fn cutoff(&self, retention_ms: i64) -> Timestamp {
         self.now.saturating_add_millis(retention_ms.saturating_neg())
     }
+}
+
+/// Deletes the objects that were uploaded for the points before `end`, if the series has no point.
+async fn delete_if_without_points(series: &Series, end: PointId) -> Result<(), TierError> {
+    let objects = series.object_sizes().await?.into_keys().filter(|object| object.point < end);
+    let keys = Vec::from_iter(objects.map(|object| series.object_path(object)));
+    if keys.is_empty() || !series.points().await?.is_empty() {
+        return Ok(());
+    }
+    thalweg_object_store::delete(&*series.store.objects, keys).await
 }
 
 /// Deletes the objects from before `cutoff` that no point of the series needs.

@@ -113,7 +113,7 @@ impl Increment {
         Increment { log, kept, kept_ids, kept_cleaned_end, kept_content }
     }
 
-    /// What the leader must do, if anything. `committed` is the last committed record of the parent point.
+    /// The leader's work, if it has any. `committed` is the last committed record of the point before.
     pub fn wanted(&self, committed: Option<Committed>) -> Option<Wanted> {
         let after = self.kept.last().map(|extent| extent.last);
         let lacks_records = after.map_or(self.log.start, |last| last.end) < self.log.end;

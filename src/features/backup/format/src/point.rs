@@ -70,8 +70,11 @@ pub struct Loss {
     pub first: Offset,
     /// The offset after the last one.
     pub end: Offset,
-    /// The last point that has them.
+    /// The last point that has them, or the last complete one if the partition was missing afterwards.
     pub point: PointId,
+    /// A later, partial point that may have further ones.
+    #[serde(default)]
+    pub partial_point: Option<PointId>,
 }
 
 impl fmt::Display for Loss {

@@ -27,7 +27,7 @@ pub struct Store {
     pub objects: Arc<dyn ObjectStore>,
 }
 
-/// The restore points of one history of one cluster. Only that cluster writes and deletes here.
+/// The restore points of one history of one cluster. A copy of the cluster can add points too.
 #[derive(Debug, Clone)]
 pub struct Series {
     /// The store.
@@ -101,6 +101,30 @@ impl Store {
                 && image.continues(point.position()) == Continuity::Continues
             {
                 return Ok(Some((series, key, point)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The cluster's newest point, if it has no series to continue: a copy has continued it, or the cluster has
+    /// recovered from a loss of metadata.
+    pub async fn last_point_of(
+        &self,
+        image: &MetadataImage,
+    ) -> Result<Option<(Series, PointKey, Point)>, TierError> {
+        let Some(cluster_id) = image.cluster_id() else { return Ok(None) };
+        let mut all = Vec::new();
+        for series in self.series(Some(&cluster_id.0)).await? {
+            all.extend(series.points().await?.into_iter().map(|key| (series.clone(), key)));
+        }
+        all.sort_by_key(|(_, key)| key.id);
+        while let Some((series, key)) = all.pop() {
+            match series.load(key).await {
+                Ok(point) if point.is_in_history_of(image) || point.is_before_recovery_of(image) => {
+                    return Ok(Some((series, key, point)));
+                }
+                Err(error) if !error.is_loss() => return Err(error),
+                _ => {}
             }
         }
         Ok(None)

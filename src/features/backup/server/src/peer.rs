@@ -50,7 +50,7 @@ enum Step {
     RestoreProgress { restore_id: u64 },
 }
 
-/// What a broker tells about itself. One of 0.11 tells only its stores.
+/// A broker's report about itself. A broker of 0.11 reports only its stores.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct BrokerState {
     /// The URL of the store for new points.
@@ -66,6 +66,9 @@ pub struct BrokerState {
     /// The transactions in the mirrored partitions that it leads.
     #[serde(default)]
     pub mirrored: MirroredTransactions,
+    /// Whether it restores the state of chosen topics, and can leave out lost records.
+    #[serde(default)]
+    pub imports_state: bool,
 }
 
 pub async fn ping(
@@ -191,6 +194,7 @@ fn own_state(backups: &Backups) -> BrokerState {
         retention: backups.settings.retention,
         room: Room::here(backups),
         mirrored: MirroredTransactions::here(&backups.local.partitions),
+        imports_state: true,
     }
 }
 

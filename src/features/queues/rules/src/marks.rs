@@ -182,10 +182,19 @@ impl Marks {
         }
     }
 
-    /// Sets a word that comes from a saved state.
-    pub(super) fn import(&mut self, key: MarkKey, word: u128) {
+    /// Sets a word that comes from a saved state, without the offsets from `end` on. New records get these.
+    pub(super) fn import(&mut self, key: MarkKey, word: u128, end: i64) {
         self.is_stored = true;
-        self.put(key, Some(word));
+        let end_as_word = u128::try_from(end).unwrap_or(0);
+        let kept = match key.mark() {
+            _ if key.is_floor() => Some(word.min(end_as_word)),
+            Mark::Inherited => Some(word).filter(|copy| *copy < end_as_word),
+            _ if indexes(&(0..end)).contains(&key.index) => {
+                Some(word & mask(key.index, &(0..end))).filter(|rest| *rest != 0)
+            }
+            _ => None,
+        };
+        self.put(key, kept);
     }
 
     /// Deletes the sets for which `is_meant` returns `true`.

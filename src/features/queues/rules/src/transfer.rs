@@ -228,9 +228,10 @@ impl Queue {
         for (key, word) in &import.saved.marks {
             saved_marks.replay(*key, Some(*word));
             if let Some(topic) = import.topics.get(&key.partition().topic)
+                && let Some(end) = topic.end_of(key.partition())
                 && !passed.contains(&key.partition())
             {
-                self.marks.import(key.in_topic(topic.id), *word);
+                self.marks.import(key.in_topic(topic.id), *word, end);
             }
         }
         // Jobs that were redriven after the state was saved are dead again, so a redrive must read their letters.

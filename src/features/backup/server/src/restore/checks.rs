@@ -83,6 +83,9 @@ pub async fn check_brokers(
                 "broker {broker} does not have {location} as --backup or --restore-from"
             ));
         }
+        if !state.imports_state && (!keeps_ids || source.spec.skips_lost_records) {
+            return refused(format!("broker {broker} is too old for this restore; finish the upgrade"));
+        }
         let needed = needed.get(&broker).copied().unwrap_or(0);
         if let Some(room) =
             state.room.map(|room| room.for_restore(&source.spec)).filter(|room| *room < needed)

@@ -137,7 +137,8 @@ async fn copy_one(
         let message = format!("{} has records beyond the restore point", copy.partition.topic_partition());
         return Err(Some(RestoreFailure::permanent(message)));
     }
-    copy.append_extents(downloads, |bytes| progress.set_bytes(leadership, bytes)).await?;
+    copy.append_extents(downloads, progress.bytes(leadership), |bytes| progress.set_bytes(leadership, bytes))
+        .await?;
     let closing = copy.closing_records().await?;
     if closing.is_empty() {
         copy.end_transactions().await?;
@@ -173,12 +174,20 @@ impl Copy<'_> {
         self.partition.topic_id() != self.topic.id
     }
 
-    /// Appends the saved batches that the log lacks. Tells `progress` the bytes that it has.
-    async fn append_extents(&self, downloads: usize, progress: impl Fn(u64)) -> CopyResult {
+    /// Appends the saved batches that the log lacks. Tells `progress` the bytes that it has. Earlier attempts of this
+    /// leader have reported `reported`.
+    async fn append_extents(&self, downloads: usize, reported: u64, progress: impl Fn(u64)) -> CopyResult {
         let extents = &self.saved.extents;
-        // Only a download shows which extents an earlier leader has left out.
-        let done = if self.source.spec.skips_lost_records { Offset::ZERO } else { self.end() };
-        let (present, missing) = extents.split_at(extents.partition_point(|extent| extent.last.end <= done));
+        let mut done = extents.partition_point(|extent| extent.last.end <= self.end());
+        if self.source.spec.skips_lost_records {
+            // Only a download shows which extents an earlier leader has left out.
+            let totals = extents.iter().scan(0, |total, extent| {
+                *total += u64::from(extent.len);
+                Some(*total)
+            });
+            done = done.min(totals.take_while(|total| *total <= reported).count());
+        }
+        let (present, missing) = extents.split_at(done);
         let mut bytes: u64 = present.iter().map(|extent| u64::from(extent.len)).sum();
         progress(bytes);
         let mut reads = self.source.read_extents(self.topic.name.as_str(), self.index, missing, downloads);

@@ -59,7 +59,7 @@ pub struct BrokerProgress {
     bytes: BTreeMap<Leadership, u64>,
     /// The present failures, by what has failed.
     failures: BTreeMap<String, RestoreFailure>,
-    /// What it has left out.
+    /// The records that it has left out, one sentence each.
     #[serde(default)]
     skipped: BTreeSet<String>,
 }
@@ -90,6 +90,10 @@ impl LocalProgress {
 
     pub fn set_has_ids(&self, at: PartitionKey) {
         self.state.lock().with_ids.insert(at);
+    }
+
+    pub fn bytes(&self, leadership: Leadership) -> u64 {
+        self.state.lock().bytes.get(&leadership).copied().unwrap_or(0)
     }
 
     pub fn set_bytes(&self, leadership: Leadership, bytes: u64) {
@@ -142,7 +146,7 @@ pub struct ClusterProgress {
     pub described: v1::DescribeRestoreResponse,
     /// Whether clients have used the topics. The controllers were then restored to a moment during the restore.
     pub has_ended_before: bool,
-    /// What the brokers have left out.
+    /// The records that the brokers have left out.
     pub skipped: BTreeSet<String>,
 }
 

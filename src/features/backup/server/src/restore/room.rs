@@ -22,7 +22,7 @@ pub struct Room {
 }
 
 impl Room {
-    /// That of this broker. `None` if a file system does not tell its size.
+    /// The room on this broker's disks. `None` if a file system does not tell its size.
     pub fn here(backups: &Backups) -> Option<Room> {
         let mut room = Room::default();
         for disk in backups.local.engine.replicas.logs().disk_usages() {

@@ -37,7 +37,7 @@ pub struct RestoreSource {
     /// The index of each topic in the point.
     indexes: BTreeMap<TopicId, usize>,
     transactions: OnceCell<SavedTransactions>,
-    /// What this broker has left out, because its objects are lost or damaged. One sentence each.
+    /// The records that this broker has left out, because their objects are lost or damaged. One sentence each.
     skipped: Mutex<BTreeSet<String>>,
 }
 
@@ -189,7 +189,7 @@ impl RestoreSource {
         }
     }
 
-    /// What this broker has left out so far.
+    /// The records that this broker has left out so far.
     pub fn skipped(&self) -> BTreeSet<String> {
         self.skipped.lock().clone()
     }

@@ -27,7 +27,7 @@ pub struct Cut {
     pub brokers: BTreeSet<BrokerId>,
     /// Why the others have not.
     failures: BTreeMap<BrokerId, String>,
-    /// What the brokers have told about themselves before the hold.
+    /// The brokers' reports from before the hold.
     pub states: BTreeMap<BrokerId, BrokerState>,
     /// A former leader can note a partition too.
     logs: BTreeMap<(PartitionKey, BrokerId), LogState>,

@@ -36,9 +36,23 @@ pub struct Taken {
 }
 
 /// Takes a point. It is partial if some partitions fail in all attempts. Counts the bytes in `uploaded`. With
-/// `accept_losses`, it does not name the losses that its parent has named.
+/// `accept_losses`, it does not name the losses that the point before it has named.
 pub async fn take(backups: &Backups, uploaded: &AtomicU64, accept_losses: bool) -> Result<Taken, ApiError> {
     let (own, parent) = find_parent(backups).await?;
+    let before_series = match &own {
+        Some(_) => None,
+        None => {
+            let image = backups.current_image().await?;
+            let store = backups.store()?;
+            retried(|| store.last_point_of(&image)).await.map_err(storage_error)?
+        }
+    };
+    let last = match (own.as_ref().zip(parent.as_ref()), &before_series) {
+        (Some((series, (key, point))), _) | (None, Some((series, key, point))) => {
+            Some(LastPoint::of(series, *key, point).await?)
+        }
+        (None, None) => None,
+    };
     let after_parent = parent.as_ref().map_or(1, |(key, _)| key.id.0 + 1);
     let id = PointId(backups.context.clock.now().as_millis().max(after_parent));
     let series = match own {
@@ -54,7 +68,8 @@ pub async fn take(backups: &Backups, uploaded: &AtomicU64, accept_losses: bool) 
         series: &series,
         id,
         uploaded,
-        parent: continued.map(|(key, point)| (key.id, point)),
+        parent: continued.map(|(_, point)| point),
+        last: last.filter(|last| Some(last.point.metadata_version) >= restored_at),
         restored_at,
         merged,
     };
@@ -62,10 +77,8 @@ pub async fn take(backups: &Backups, uploaded: &AtomicU64, accept_losses: bool) 
     if let Some((_, parent)) = continued {
         note_gaps(&mut point, parent);
     }
-    if let Some((_, parent)) = &parent
-        && !accept_losses
-    {
-        point.losses.extend(parent.losses.iter().cloned());
+    if let Some(last) = last.filter(|_| !accept_losses) {
+        point.losses.extend(last.point.losses.iter().cloned());
     }
     if let Err(error) = repack::repack(&series, id, &mut point, &sizes).await {
         tracing::warn!(%error, "deleted records stay in the objects of the backup until the next point");
@@ -79,6 +92,27 @@ pub async fn take(backups: &Backups, uploaded: &AtomicU64, accept_losses: bool) 
         tracing::warn!(%error, point = %id, "the restore point is saved, but the metadata does not have its time");
     }
     Ok(Taken { series, key, point, pause })
+}
+
+/// The cluster's newest point, with which the logs are compared. It is the parent, unless a new series begins.
+#[derive(Clone, Copy)]
+struct LastPoint<'a> {
+    id: PointId,
+    point: &'a Point,
+    /// The newest complete point of its series.
+    complete: Option<PointId>,
+}
+
+impl<'a> LastPoint<'a> {
+    async fn of(series: &Series, key: PointKey, point: &'a Point) -> Result<LastPoint<'a>, ApiError> {
+        let keys = if key.is_complete {
+            vec![key]
+        } else {
+            retried(|| series.points()).await.map_err(storage_error)?
+        };
+        let complete = keys.iter().rfind(|one| one.is_complete && one.id <= key.id).map(|one| one.id);
+        Ok(LastPoint { id: key.id, point, complete })
+    }
 }
 
 /// Whether a restore of the whole cluster runs. A point would lack all its topics.
@@ -142,7 +176,8 @@ struct Attempts<'a> {
     id: PointId,
     uploaded: &'a AtomicU64,
     /// The point that the logs continue.
-    parent: Option<(PointId, &'a Point)>,
+    parent: Option<&'a Point>,
+    last: Option<LastPoint<'a>>,
     /// The end of the last restore of the whole cluster, when that point was chosen.
     restored_at: Option<MetadataVersion>,
     merged: Merged,
@@ -158,7 +193,7 @@ struct Attempt {
 
 impl Attempts<'_> {
     async fn run(&self) -> Result<Attempt, ApiError> {
-        let mut last = self.attempt(self.parent.map(|(_, point)| point), STEP_TIME).await?;
+        let mut last = self.attempt(self.parent, STEP_TIME).await?;
         for (number, wait) in (2..).zip(RETRY_PAUSES) {
             let Some((name, reason)) = last.point.missing().next() else { break };
             tracing::debug!(name, reason, "the restore point is not complete yet");
@@ -199,14 +234,14 @@ impl Attempts<'_> {
     async fn upload(&self, cut: &Cut, base: Option<&Point>) -> Point {
         let base = base.map(Point::topics_by_id).unwrap_or_default();
         let saved = |topic: &TopicImage, index| base.get(&topic.id).and_then(|saved| saved.partition(index));
-        let parent = self.parent.map(|(_, point)| point.topics_by_id()).unwrap_or_default();
-        let in_parent =
-            |topic: &TopicImage, index| parent.get(&topic.id).and_then(|saved| saved.partition(index));
+        let last = self.last.map(|last| last.point.topics_by_id()).unwrap_or_default();
+        let in_last =
+            |topic: &TopicImage, index| last.get(&topic.id).and_then(|saved| saved.partition(index));
         let topics = cut.topics();
         let saved_topics =
             BTreeSet::from_iter(topics.iter().filter(|topic| !is_excluded(topic)).map(|topic| topic.id));
         let merge_after = match self.parent {
-            Some((_, parent)) if self.merged.at == self.id => Some(parent.merged.at),
+            Some(parent) if self.merged.at == self.id => Some(parent.merged.at),
             _ => None,
         };
         // A broker without work gets a plan too, so that its compaction resumes.
@@ -222,7 +257,7 @@ impl Attempts<'_> {
                 let Ok((leader, log)) = cut.log(topic, index) else { continue };
                 let increment =
                     Increment::plan(saved(topic, index).filter(has_right_content), log, merge_after);
-                let wanted = increment.wanted(in_parent(topic, index).and_then(|before| before.committed));
+                let wanted = increment.wanted(in_last(topic, index).and_then(|before| before.committed));
                 if let Some(wanted) = wanted {
                     plans.entry(leader).or_default().push(((topic.id, index), wanted));
                 }
@@ -242,7 +277,7 @@ impl Attempts<'_> {
                 (_, Some((_, true)), None) => Err("its leader has not uploaded it".to_owned()),
                 (_, Some((increment, false)), None) => Ok(increment.complete(None)),
                 (_, Some((increment, _)), Some(Ok(uploaded))) => {
-                    let lost = uploaded.lost_from.zip(in_parent(topic, index));
+                    let lost = uploaded.lost_from.zip(in_last(topic, index));
                     losses.extend(lost.and_then(|(from, before)| self.loss(topic, index, from, before)));
                     Ok(increment.complete(Some(uploaded)))
                 }
@@ -276,7 +311,7 @@ impl Attempts<'_> {
         }
     }
 
-    /// The committed records that the parent has of a partition from an offset on, if there are any.
+    /// The committed records that the last point has of a partition from an offset on, if there are any.
     fn loss(
         &self,
         topic: &TopicImage,
@@ -284,7 +319,9 @@ impl Attempts<'_> {
         from: Offset,
         before: &SavedPartition,
     ) -> Option<Loss> {
-        let (point, _) = self.parent?;
+        let last = self.last?;
+        // The points have been partial since the partition went offline, and a restore prefers a complete one.
+        let point = last.complete.filter(|_| before.missing.is_some()).unwrap_or(last.id);
         let first = from.max(before.start);
         let end = before.committed?.end.min(before.end);
         (first < end).then(|| Loss {
@@ -294,6 +331,7 @@ impl Attempts<'_> {
             first,
             end,
             point,
+            partial_point: Some(last.id).filter(|id| *id != point),
         })
     }
 

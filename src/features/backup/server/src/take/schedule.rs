@@ -280,7 +280,13 @@ async fn expire(backups: &Backups, taken: &Taken) -> bool {
         image: &image,
         now: now.earliest,
         retention_ms: taken.point.retention_ms,
-        kept: taken.point.losses.iter().map(|loss| loss.point).collect(),
+        kept: taken
+            .point
+            .losses
+            .iter()
+            .flat_map(|loss| [Some(loss.point), loss.partial_point])
+            .flatten()
+            .collect(),
     };
     match expiry.run().await {
         Ok(()) => true,

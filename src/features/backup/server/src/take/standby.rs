@@ -28,7 +28,7 @@ pub struct MirroredTransactions {
 }
 
 impl MirroredTransactions {
-    /// Those of this broker.
+    /// The transactions in the partitions that this broker leads.
     pub fn here(partitions: &LocalPartitions) -> MirroredTransactions {
         let mut all = MirroredTransactions::default();
         for partition in partitions.all_led().iter().filter(|partition| partition.role().settings.is_mirror) {
@@ -55,7 +55,7 @@ impl MirroredTransactions {
     }
 }
 
-/// Checks that the mirrored partitions of a cut have no part of a transaction. The error is the reason for a point.
+/// Checks that the mirrored partitions of a cut have no part of a transaction. An error says why the point is partial.
 pub async fn check_whole(backups: &Backups, cut: &Cut) -> Result<(), String> {
     if cut.after.topics().all(|topic| topic.unpromoted_mirror().is_none()) {
         return Ok(());

@@ -108,7 +108,7 @@ struct Uploader<'a> {
     writer: ObjectWriter,
     counters: Counters,
     saved_topics: Option<&'a BTreeSet<TopicId>>,
-    /// That of the present log.
+    /// The filter for the log that is being uploaded.
     filter: Option<TopicFilter<'a>>,
 }
 
