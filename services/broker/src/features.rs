@@ -96,13 +96,6 @@ impl Features {
         let tasks = Arc::new(ClusterTasks::of(local));
         let group_store = Arc::new(GroupsAdapter { groups: groups.clone(), queues: queues.clone() });
         let offsets = Arc::new(OffsetImporter::new(local.clone(), logs.clone(), group_store));
-        let settings =
-            TieringSettings { location: config.store.location.clone(), is_default: config.store.is_default };
-        let tiering =
-            Arc::new(Tiering::new(local.clone(), tasks.clone(), offsets.clone(), registry, settings));
-        let destination = Arc::new(MirrorAdapter { schemas: schemas.clone(), tiering: tiering.clone() });
-        let mirrors =
-            Arc::new(Mirrors::new(local.clone(), logs.clone(), tasks.clone(), offsets, destination, dialer));
         let states = States::new(|kind| -> Arc<dyn TopicState> {
             match kind {
                 StateKind::DenyRules => Arc::new(DenyRules(local.clone())),
@@ -112,6 +105,20 @@ impl Features {
                 StateKind::DelayedRecords => Arc::new(DelayedState(delays.clone())),
             }
         });
+        let settings =
+            TieringSettings { location: config.store.location.clone(), is_default: config.store.is_default };
+        let tiering = Arc::new(Tiering::new(
+            local.clone(),
+            logs.clone(),
+            states.clone(),
+            tasks.clone(),
+            offsets.clone(),
+            registry,
+            settings,
+        ));
+        let destination = Arc::new(MirrorAdapter { schemas: schemas.clone(), tiering: tiering.clone() });
+        let mirrors =
+            Arc::new(Mirrors::new(local.clone(), logs.clone(), tasks.clone(), offsets, destination, dialer));
         let sources = Arc::new(SourcesAdapter(mirrors.clone()));
         let backups = Arc::new(Backups::new(local.clone(), tasks.clone(), states, sources, backups));
         Features {

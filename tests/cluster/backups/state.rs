@@ -3,6 +3,7 @@
 use super::{read, read_exactly, start, take_point};
 use crate::harness::{Commands, Dev, Store, eventually};
 use serde_json::{Value, json};
+use std::fs;
 use thalweg_state_transfer::StateKind;
 
 /// Rejects the job `dead`, postpones `later`, and prints and accepts the others.
@@ -65,7 +66,7 @@ fn fields(value: &Value, names: &[&str]) -> Value {
     names.iter().map(field).collect()
 }
 
-/// What the API shows of one kind of state, without the topic's name.
+/// One kind of state as the API shows it, without the topic's name.
 fn describe(dev: &Dev, kind: StateKind, topic: &str) -> Value {
     let of_topic = |list: &Value, names: &[&str]| -> Value {
         let entries = list.as_array().unwrap().iter().filter(|one| one["topic"] == topic);
@@ -81,7 +82,8 @@ fn describe(dev: &Dev, kind: StateKind, topic: &str) -> Value {
         }
         StateKind::Schemas => fields(&dev.json("schema show t-value"), &["id", "version", "schema"]),
         StateKind::Groups => {
-            let offsets = of_topic(&dev.json("group describe g")["partitions"], &["partition", "current_offset"]);
+            let offsets =
+                of_topic(&dev.json("group describe g")["partitions"], &["partition", "current_offset"]);
             json!([dev.json("group configure g")["filter"], offsets])
         }
         StateKind::Queues => {
@@ -93,7 +95,7 @@ fn describe(dev: &Dev, kind: StateKind, topic: &str) -> Value {
         StateKind::DelayedRecords => {
             let listed = dev.ok(&format!("delayed list {topic} -o json"));
             let records = listed.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
-            records.map(|record| fields(&record, &["id", "due_ms", "value", "headers"])).collect()
+            records.map(|record| fields(&record, &["delay_id", "due_ms", "value", "headers"])).collect()
         }
     }
 }
@@ -108,7 +110,9 @@ fn describe_all(dev: &Dev, topic: &str) -> Vec<Value> {
 
 /// Does the work that was waiting at the point. Each job and each record must come exactly once.
 fn finish_work(dev: &Dev, topic: &str) {
-    assert_eq!(dev.ok(&format!("consume {topic} --group g --until-end")), "done\nwaiting\n");
+    // The command cannot read for a group with a filter.
+    dev.ok("group configure g --no-filter");
+    assert_eq!(dev.ok(&format!("consume {topic} --group g --until-end")), "done\nnote\nwaiting\n");
     dev.write(&format!("{topic} --message-id one"), "note\n");
     dev.write(&format!("{topic} -H kind=job --delay 1h --delay-id kept --message-id two"), "reminder\n");
     dev.ok("queue resume q");
@@ -134,7 +138,11 @@ fn check(restore: Restore) {
     build(&dev);
     let at_point = describe_all(&dev, "t");
     take_point(&dev);
-    let (mut dev, topic) = restore(dev, &store);
+    let (dev, topic) = restore(dev, &store);
+    check_restored(dev, topic, &at_point);
+}
+
+fn check_restored(mut dev: Dev, topic: &str, at_point: &[Value]) {
     assert_eq!(describe_all(&dev, topic), at_point);
     dev.kill();
     dev.restart();
@@ -190,8 +198,70 @@ fn all_state_returns_with_topics_in_another_cluster() {
 fn all_state_returns_under_another_name() {
     check(|dev, _| {
         dev.ok("backup restore t --as copy");
-        assert!(!dev.ok("queue describe q").contains("copy"), "the queue would run each job twice");
+        let partitions = dev.json("queue describe q")["partitions"].to_string();
+        assert!(!partitions.contains("copy"), "the queue would run each job twice");
         dev.ok("queue configure q --topic copy");
         (dev, "copy")
     });
+}
+
+fn start_tiered(store: &Store) -> Dev {
+    let variables = store.variables().into_iter().map(|(name, value)| (&*name.leak(), value));
+    Dev::start_with_variables(variables.collect())
+}
+
+/// Turns tiered storage on for both topics, and waits until the store has a state whose index is `wanted`.
+fn await_saved(dev: &Dev, store: &Store, lag: &str, wanted: impl Fn(&str) -> bool) {
+    for topic in ["t", "failed"] {
+        dev.ok(&format!("topic alter {topic} -c remote.storage.enable=true -c remote.max.lag.ms={lag}"));
+    }
+    eventually("the state is saved", || {
+        let folder = store.objects("0").first()?.parent()?.to_owned();
+        let names = fs::read_dir(folder).ok()?.flatten().map(|entry| entry.path());
+        let newest = names.filter(|path| path.extension().is_none()).max()?;
+        let index = String::from_utf8_lossy(&fs::read(newest).ok()?).into_owned();
+        (index.contains(r#""unsaved_topics":[]"#) && wanted(&index)).then_some(())
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn all_state_returns_from_tiered_storage() {
+    let store = Store::folder();
+    let old = start_tiered(&store);
+    build(&old);
+    await_saved(&old, &store, "100", |index| !index.contains(r#""is_uploaded":false"#));
+    let saved = describe_all(&old, "t");
+    drop(old);
+    let dev = start_tiered(&store);
+    dev.ok("cluster store restore --all");
+    check_restored(dev, "t", &saved);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_queue_repeats_the_jobs_whose_output_tiered_storage_may_lack() {
+    let store = Store::folder();
+    let old = start_tiered(&store);
+    old.ok("topic create t failed --partitions 1");
+    old.ok("queue configure q --topic t --filter header.kind=job");
+    old.write("t -H kind=job", "first\nsecond\n");
+    old.write("t", "note\n");
+    assert_eq!(work(&old, "t", 1), "first\n");
+    await_saved(&old, &store, "100", |index| !index.contains(r#""is_uploaded":false"#));
+    old.ok("topic alter failed -c remote.max.lag.ms=1h");
+    old.write("failed", "the output of the second job\n");
+    assert_eq!(work(&old, "t", 1), "second\n");
+    old.ok("acl add analyst read t --deny");
+    // The export of the first state with a new topic may have begun earlier, but not that of the next one.
+    for topic in ["new", "newer"] {
+        old.ok(&format!("topic create {topic} --partitions 1 -c remote.storage.enable=true"));
+        await_saved(&old, &store, "1h", |index| index.contains(&format!(r#""name":"{topic}""#)));
+    }
+    drop(old);
+
+    let dev = start_tiered(&store);
+    dev.ok("cluster store restore --all");
+    assert_eq!(dev.ok("queue work q t --until-end"), "second\n");
+    assert!(dev.ok("acl list").contains("deny user:analyst"));
 }

@@ -173,7 +173,10 @@ impl Shard {
             }
             // Most changes concern leaders and ISRs, which do not matter to groups.
             let same_rights = image.authorizer().revision() == before.authorizer().revision();
-            let same_restore = image.backup().restore == before.backup().restore;
+            let same_restore = changes.changed.iter().all(|topic| {
+                let old = before.topic_by_id(topic.id);
+                old.is_some_and(|old| old.awaits_restored_offsets()) == topic.awaits_restored_offsets()
+            });
             if changes.removed.is_empty() && changed.is_empty() && same_rights && same_restore {
                 return;
             }

@@ -149,7 +149,7 @@ impl TopicLookup for ClusterTopics {
     }
 
     fn is_restoring(&self, topic: &TopicName) -> bool {
-        self.image.topic(topic.as_str()).is_some_and(|topic| topic.is_restoring())
+        self.image.topic(topic.as_str()).is_some_and(|topic| topic.awaits_restored_offsets())
     }
 }
 

@@ -1,6 +1,6 @@
 //! Keeps a restored topic as protected as its original.
 
-use crate::{CALL_TIME, Cut, Mode, Parts, TopicCopy, TopicState, decode_part, encode_part};
+use crate::{CALL_TIME, Cut, Import, Mode, Parts, TopicCopy, TopicState, decode_part, encode_part};
 use bytes::Bytes;
 use std::sync::Arc;
 use thalweg_cluster_logs::{CallFuture, LocalBroker};
@@ -8,30 +8,32 @@ use thalweg_proto::ApiError;
 use thalweg_types::access::{AccessChange, AccessRule, MAX_ACCESS_CHANGES};
 use tokio::time::Instant;
 
-/// The deny rules of topics. The only part has those of the cut.
+/// The deny rules of topics. The only part has the id of the cut's cluster, and its rules.
 pub struct DenyRules(pub Arc<LocalBroker>);
 
 impl TopicState for DenyRules {
     fn export<'a>(&'a self, cut: &'a dyn Cut, _: &'a [TopicCopy], parts: Parts) -> CallFuture<'a, ()> {
         Box::pin(async move {
-            let image = self.0.context.metadata.snapshot();
-            // Rules outlive their topics, so the cluster's present ones are newer than any of its cuts.
-            let is_own = image.cluster_id().is_some_and(|id| *id.0 == *cut.cluster_id());
-            let mut rules = if is_own { Vec::new() } else { cut.access_rules() };
+            let mut rules = cut.access_rules();
             rules.retain(|rule| rule.deny);
-            parts.send(encode_part(&rules)).await;
+            parts.send(encode_part(&(cut.cluster_id(), rules))).await;
             Ok(())
         })
     }
 
-    fn import<'a>(&'a self, part: Bytes, topics: &'a [TopicCopy], mode: Mode) -> CallFuture<'a, ()> {
+    /// A topic can get its rules before it is created.
+    fn import<'a>(&'a self, part: Bytes, import: Import<'a>) -> CallFuture<'a, ()> {
         Box::pin(async move {
-            let saved: Vec<AccessRule> = decode_part(&part)?;
-            for topic in topics {
+            let (cluster_id, mut saved): (String, Vec<AccessRule>) = decode_part(&part)?;
+            // Rules outlive their topics, so the cluster's present ones are newer than any of its cuts.
+            if self.0.context.metadata.image().cluster_id().is_some_and(|id| *id.0 == *cluster_id) {
+                saved.clear();
+            }
+            for topic in import.topics {
                 let image = self.0.context.metadata.snapshot();
-                if mode == Mode::Check || image.topic_by_id(topic.id).is_some_and(|own| own.is_restoring()) {
-                    protect_copy(&self.0, topic.source_name.as_str(), topic.name.as_str(), &saved, mode)
-                        .await?;
+                if image.topic_by_id(topic.id).is_none_or(|own| own.awaits_restored_offsets()) {
+                    let (original, copy) = (topic.source_name.as_str(), topic.name.as_str());
+                    protect_copy(&self.0, original, copy, &saved, import.mode).await?;
                 }
             }
             Ok(())

@@ -8,7 +8,7 @@ use thalweg_cluster_logs::CallFuture;
 use thalweg_proto::ApiError;
 use thalweg_types::access::AccessRule;
 use thalweg_types::batch::{BatchError, BatchIter, BatchRef, RecordView};
-use thalweg_types::shard::RecordError;
+use thalweg_types::shard::{LEASE_MARKER, RecordError};
 use thalweg_types::transaction::Outcome;
 use thalweg_types::{ErrorCode, Offset, PartitionId, ProducerEpoch, ProducerId, Timestamp, TopicId};
 
@@ -60,7 +60,8 @@ pub fn shards(cut: &dyn Cut, topic: &str) -> impl Iterator<Item = PartitionId> +
     (0..).map(PartitionId).take(cut.shard_count(topic))
 }
 
-/// Passes the key and the value of each record of a shard to `apply`, in order. Skips records of unknown kinds.
+/// Passes the key and the value of each record of a shard to `apply`, in order. Skips the markers of leases, and
+/// records of unknown kinds.
 pub async fn replay(
     cut: &dyn Cut,
     topic: &str,
@@ -72,8 +73,10 @@ pub async fn replay(
         for batch in BatchIter::new(&bytes) {
             let mut malformed = None;
             let each = |record: &RecordView<'_>| {
-                if let Some(Err(error @ RecordError::Malformed(_))) =
-                    record.key.map(|key| apply(key, record.value))
+                if let Some(Err(error @ RecordError::Malformed(_))) = record
+                    .key
+                    .filter(|key| *key != LEASE_MARKER.to_be_bytes())
+                    .map(|key| apply(key, record.value))
                 {
                     malformed = Some(error);
                 }

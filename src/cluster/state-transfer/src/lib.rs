@@ -4,15 +4,18 @@
 //! ```text
 //!   Cut ─► TopicState::export ─► parts ─► TopicState::import ─► the feature's servers
 //! ```
-//! A restore supplies the [`Cut`], and calls [`States::transfer`] when the topics have all their records. It does not
-//! know what the parts mean.
+//! A backup supplies the [`Cut`], and calls [`States::transfer`] when the topics have all their records. Tiered storage
+//! exports from a [`LiveCut`], and stores the parts until a restore imports them. Neither knows what the parts mean.
+//! Stored parts must stay readable.
 #![forbid(unsafe_code)]
 
 mod access;
 mod cut;
+mod live;
 
 pub use access::{DenyRules, protect_copy};
 pub use cut::{Cut, OpenTransaction, records_of, replay, shards, unreadable};
+pub use live::LiveCut;
 
 use bytes::Bytes;
 use futures_util::future::try_join;
@@ -60,6 +63,17 @@ impl StateKind {
         StateKind::DelayedRecords,
     ];
 
+    /// The name under which its parts are stored.
+    pub const fn name(self) -> &'static str {
+        match self {
+            StateKind::DenyRules => "deny-rules",
+            StateKind::Schemas => "schemas",
+            StateKind::Groups => "groups",
+            StateKind::Queues => "queues",
+            StateKind::DelayedRecords => "delayed-records",
+        }
+    }
+
     /// The internal topic that stores it. `None`: it is in the metadata.
     pub const fn log(self) -> Option<&'static str> {
         match self {
@@ -86,13 +100,33 @@ pub struct TopicCopy {
     pub ends: Vec<Offset>,
 }
 
-/// What an import does.
+/// The effect of an import.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
     /// It fails if the real import would, and changes nothing. The topics need not exist.
     Check,
     /// It stores the state. The topics exist, and are being restored.
     Apply,
+}
+
+/// The arguments of an import.
+#[derive(Clone, Copy)]
+pub struct Import<'a> {
+    /// The topics that get their state. The parts can have that of further ones.
+    pub topics: &'a [TopicCopy],
+    /// Whether it changes anything.
+    pub mode: Mode,
+    /// `None`: all groups and queues return as they were saved.
+    pub readers: Option<&'a dyn ChosenReaders>,
+}
+
+/// The groups and queues of a restore that chooses the groups' offsets, and commits them too.
+pub trait ChosenReaders: Sync {
+    /// The offset at which a group resumes. `None` if the group is left out.
+    fn offset_of_group(&self, id: &str, topic: &TopicCopy, partition: PartitionId) -> Option<Offset>;
+
+    /// Whether a queue returns. An error refuses the restore.
+    fn has_queue(&self, id: &str) -> Result<bool, ApiError>;
 }
 
 /// Tells to which topic a record of an internal topic belongs.
@@ -108,7 +142,7 @@ pub trait TopicState: Send + Sync {
 
     /// Imports the next part of an export. All parts can be imported again from the first on, also by two brokers
     /// at once. A late call changes nothing in a topic whose restore has ended.
-    fn import<'a>(&'a self, part: Bytes, topics: &'a [TopicCopy], mode: Mode) -> CallFuture<'a, ()>;
+    fn import<'a>(&'a self, part: Bytes, import: Import<'a>) -> CallFuture<'a, ()>;
 
     /// Whether this cluster's own state can be in the way of an import. If not, a check does not read the cut.
     fn can_conflict(&self) -> bool {
@@ -134,20 +168,33 @@ pub trait TopicState: Send + Sync {
 pub struct Parts(mpsc::Sender<Bytes>);
 
 impl Parts {
-    /// Waits until the import has room for a further part.
+    /// The receiver ends when the export has ended.
+    pub fn channel() -> (Parts, mpsc::Receiver<Bytes>) {
+        let (sender, receiver) = mpsc::channel(PARTS_AHEAD);
+        (Parts(sender), receiver)
+    }
+
+    /// Waits until the receiver has room for a further part.
     pub async fn send(&self, part: Bytes) {
-        // The import has failed, and the export is about to be dropped.
+        // The receiver has failed, and the export is about to be dropped.
         let _ = self.0.send(part).await;
     }
 }
 
 /// The features of a broker that have state: one for each [`StateKind`].
+#[derive(Clone)]
 pub struct States(Vec<(StateKind, Arc<dyn TopicState>)>);
 
 impl States {
     /// Asks `feature` for each kind.
     pub fn new(feature: impl Fn(StateKind) -> Arc<dyn TopicState>) -> States {
         States(StateKind::ALL.into_iter().map(|kind| (kind, feature(kind))).collect())
+    }
+
+    /// The feature that has this kind of state.
+    pub fn of(&self, kind: StateKind) -> &dyn TopicState {
+        let found = self.0.iter().find(|(own, _)| *own == kind);
+        &*found.expect("each kind has a feature").1
     }
 
     /// The features that store their state in this internal topic.
@@ -172,14 +219,14 @@ impl States {
             if !kinds.contains(kind) || (mode == Mode::Check && !state.can_conflict()) {
                 continue;
             }
-            let (sender, mut receiver) = mpsc::channel(PARTS_AHEAD);
+            let (parts, mut receiver) = Parts::channel();
             let import = async move {
                 while let Some(part) = receiver.recv().await {
-                    state.import(part, topics, mode).await?;
+                    state.import(part, Import { topics, mode, readers: None }).await?;
                 }
                 Ok(())
             };
-            try_join(import, state.export(cut, topics, Parts(sender))).await?;
+            try_join(import, state.export(cut, topics, parts)).await?;
         }
         Ok(())
     }

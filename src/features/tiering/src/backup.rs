@@ -1,7 +1,8 @@
-//! [`Backups`]: saves the descriptions of topics, and a checkpoint with the offsets of their groups.
+//! [`Backups`]: saves the descriptions of topics, a checkpoint with the offsets of their groups, and their state.
 
 use crate::offsets::{Snapshot, save_checkpoint};
 use crate::rounds::Round;
+use crate::state::StateSaver;
 use crate::{AT_ONCE, Tiering, api_error};
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ pub struct Backups {
     saved: BTreeMap<TopicId, Version>,
     /// The next topic whose description is verified.
     next_verified: TopicId,
+    pub state: StateSaver,
 }
 
 /// The inputs from which a description was saved.
@@ -40,14 +42,30 @@ impl Backups {
         tier: &BrokerTier,
         round: &Round,
     ) -> Result<(), ApiError> {
-        let mut snapshot = Snapshot::take(tiering, &round.image).await?;
+        // Delayed records can be the output of groups, and any record that of groups and queues. Hence this order.
+        let taken_at = tiering.local.context.clock.now();
+        let offsets = tiering.offsets.begin_export(&round.image, TopicImage::uses_tier).await;
+        let exported = if round.may_add_checkpoint() {
+            self.state.export(tiering, tier, &round.image).await
+        } else {
+            Ok(None)
+        };
+        let mut snapshot = Snapshot::take(tiering, &round.image, offsets, taken_at).await?;
         let may_replace = round.may_replace();
         snapshot.checkpoint.has_stale_descriptions = !may_replace;
         let checkpoint =
             if round.may_add_checkpoint() { save_checkpoint(tier, &mut snapshot).await } else { Ok(()) };
         let descriptions = self.save_descriptions(tier, &snapshot, may_replace).await;
         checkpoint.and(descriptions).map_err(api_error)?;
-        snapshot.check()
+        let state = match exported {
+            Ok(Some(exported)) => self
+                .state
+                .finish(tier, exported, &snapshot.checkpoint, &snapshot.image)
+                .await
+                .map_err(api_error),
+            other => other.map(drop),
+        };
+        snapshot.check().and(state)
     }
 
     async fn save_descriptions(

@@ -14,18 +14,20 @@ mod restore;
 mod rounds;
 mod settings;
 mod skip;
+mod state;
 mod watch;
 
 pub use hooks::{RestoredSchemas, SchemaBackup};
 pub use watch::check_at_start;
 
 use std::sync::Arc;
-use thalweg_cluster_logs::LocalBroker;
 use thalweg_cluster_logs::local::partitions::BrokerTier;
+use thalweg_cluster_logs::{LocalBroker, Logs};
 use thalweg_cluster_tasks::ClusterTasks;
 use thalweg_object_store::{StoreLocation, TierError};
 use thalweg_offset_import::OffsetImporter;
 use thalweg_proto::ApiError;
+use thalweg_state_transfer::States;
 use thalweg_types::ErrorCode;
 
 /// How many requests of one call or round run at the same time.
@@ -45,6 +47,8 @@ pub struct TieringSettings {
 /// The tiering operations of a broker. A broker without an object store refuses them.
 pub struct Tiering {
     local: Arc<LocalBroker>,
+    logs: Arc<dyn Logs>,
+    states: States,
     tasks: Arc<ClusterTasks>,
     offsets: Arc<OffsetImporter>,
     schemas: Arc<dyn SchemaBackup>,
@@ -56,12 +60,14 @@ impl Tiering {
     /// Creates the feature. Starts no task: see [`watch`](Self::watch).
     pub fn new(
         local: Arc<LocalBroker>,
+        logs: Arc<dyn Logs>,
+        states: States,
         tasks: Arc<ClusterTasks>,
         offsets: Arc<OffsetImporter>,
         schemas: Arc<dyn SchemaBackup>,
         settings: TieringSettings,
     ) -> Tiering {
-        Tiering { local, tasks, offsets, schemas, settings, restores: restore::Jobs::default() }
+        Tiering { local, logs, states, tasks, offsets, schemas, settings, restores: restore::Jobs::default() }
     }
 
     /// Errors: `UNSUPPORTED` if this broker has no object store.

@@ -7,6 +7,7 @@ use crate::histories::{self, Marker, Users};
 use crate::offsets::THINNING;
 use crate::purge::Purges;
 use crate::rounds::{Round, RoundSchedule, Rounds};
+use crate::state::DELETING;
 use crate::{Tiering, api_error};
 use futures_util::future::BoxFuture;
 use std::collections::BTreeMap;
@@ -43,7 +44,7 @@ const MARKING: Work = Work {
 };
 const SAVING_TOPICS: Work = Work {
     name: "topics in the object store",
-    consequence: "the settings of topics or the offsets of their groups are not saved",
+    consequence: "the settings, offsets, queues or delayed records of topics are not saved",
 };
 const SAVING_SCHEMAS: Work =
     Work { name: "schemas in the object store", consequence: "the schemas are not saved" };
@@ -139,7 +140,7 @@ impl Tiering {
             topics.run(
                 demand,
                 || self.save_topics(tier, &topics, rounds.schedule(tier, SAVING_TOPICS)),
-                || forget(&[SAVING_TOPICS, THINNING]),
+                || forget(&[SAVING_TOPICS, THINNING, DELETING]),
             ),
             schemas.run(
                 demand,
@@ -260,6 +261,7 @@ impl Tiering {
             let result = backups.save(self, tier, &round).await;
             schedule.finish(&result);
             task.end_attempt(&result);
+            tokio::time::sleep(backups.state.take_pause()).await;
         }
     }
 

@@ -98,10 +98,14 @@ pub struct CheckpointId {
 impl CheckpointId {
     /// The key of the object.
     pub fn key(&self, owner: &str) -> Path {
+        folder(owner).join(self.name())
+    }
+
+    pub(crate) fn name(&self) -> String {
         let CheckpointId { number, series, attempt, is_partial } = self;
         let Series { offsets_topic, recovered_at } = series;
         let kind = if *is_partial { "partial" } else { "whole" };
-        folder(owner).join(format!("{number:020}-{offsets_topic}-{recovered_at}-{attempt:016x}-{kind}"))
+        format!("{number:020}-{offsets_topic}-{recovered_at}-{attempt:016x}-{kind}")
     }
 
     pub(crate) fn parse(name: &str) -> Option<CheckpointId> {

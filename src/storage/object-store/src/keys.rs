@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   OWNER/checkpoints/NUMBER-OFFSETS_TOPIC_ID-RECOVERY-ATTEMPT-whole or -partial
+//!   OWNER/state/NUMBER-OFFSETS_TOPIC_ID-RECOVERY-ATTEMPT-whole, also with .PLACE
 //!   OWNER/histories/LEADERSHIP-RECOVERY
 //!   OWNER/schemas/TIME-TOPIC_ID-CHECKSUM
 //!   OWNER/TOPIC_ID/topic and initial-offsets

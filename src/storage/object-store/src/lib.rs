@@ -33,6 +33,7 @@ mod read;
 mod retention;
 pub mod schemas;
 mod segment;
+pub mod state;
 mod store_error;
 pub mod topics;
 mod upload;
@@ -59,6 +60,7 @@ pub use upload::{CHUNK_BYTES, upload};
 pub fn decode_all(bytes: &bytes::Bytes) {
     let _ = (checkpoint::Checkpoint::decode(bytes.clone()), topics::decode_groups(bytes.clone()));
     let _ = str::from_utf8(bytes).map(checkpoint::CheckpointId::parse);
+    let _ = (state::SavedState::decode(bytes.clone()), state::decode_parts(bytes.clone()));
     let _ = blocks::BlockTable::decode(bytes.clone());
     let _ = (manifest::Root::decode(bytes.clone()), segment::decode_list(&mut bytes.clone()));
     let _ = (bundle::Index::decode(bytes.clone()), bundle::decode_aborted(bytes.clone()));

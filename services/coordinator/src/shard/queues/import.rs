@@ -46,7 +46,8 @@ fn decode(request: &ImportQueue, cx: &Context<'_>) -> Result<QueueImport, Refusa
         part.push(decoded.map_err(|error| wire::invalid("records", error.to_string()))?.change);
     }
     let mut topics = request.topics.iter().map(imported_topic).collect::<Result<Vec<_>, _>>()?;
-    let is_restoring = |id| cx.topics.image().topic_by_id(id).is_some_and(|topic| topic.is_restoring());
+    let is_restoring =
+        |id| cx.topics.image().topic_by_id(id).is_some_and(|topic| topic.awaits_restored_offsets());
     topics.retain(|topic| request.validate_only || is_restoring(topic.id));
     Ok(QueueImport::new(part, topics))
 }

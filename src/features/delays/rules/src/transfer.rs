@@ -130,20 +130,20 @@ impl Export {
 
 /// The import of parts into one partition of a restored topic.
 #[derive(Debug, Clone, Copy)]
-pub struct Import<'a> {
+pub struct PartitionImport<'a> {
     /// The partition.
     pub target: Target,
     /// The name of its topic.
     pub topic: &'a str,
 }
 
-impl Import<'_> {
+impl PartitionImport<'_> {
     /// The shard counts the parts as the sequences of this id, which no producer gets.
     const PRODUCER: ProducerId = ProducerId(ProducerId::OF_WRITES.start);
 
     /// The number of the part that the shard needs next.
     pub fn next_sequence(&self, shard: &Shard) -> Sequence {
-        shard.last_sequence(Import::PRODUCER, self.target).map_or(Sequence(0), |last| last.advance(1))
+        shard.last_sequence(Self::PRODUCER, self.target).map_or(Sequence(0), |last| last.advance(1))
     }
 
     /// The batch that stores a part in a log that ends at `end`.
@@ -172,7 +172,7 @@ impl Import<'_> {
             copy(&mut changes, end, self.target, change, &record);
         }
         let last = LastSequence { epoch: ProducerEpoch(0), sequence };
-        changes.add_producer(self.target, Import::PRODUCER, last, None);
+        changes.add_producer(self.target, Self::PRODUCER, last, None);
         Ok(changes.finish(ProducerStamp::NONE))
     }
 }

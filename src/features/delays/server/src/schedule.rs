@@ -147,7 +147,7 @@ impl Schedule {
                 continue;
             }
             let Some(topic) =
-                inspect::topic_of(&image, target, waiting).filter(|topic| !topic.is_restoring())
+                inspect::topic_of(&image, target, waiting).filter(|topic| !topic.awaits_restored_offsets())
             else {
                 continue;
             };
@@ -187,7 +187,7 @@ impl Schedule {
             let mut expired = state.expired_producers(now.earliest);
             // An import can be repeated until its restore ends.
             expired.retain(|(_, target)| {
-                image.topic_by_id(target.topic_id).is_none_or(|topic| !topic.is_restoring())
+                image.topic_by_id(target.topic_id).is_none_or(|topic| !topic.awaits_restored_offsets())
             });
             for chunk in expired.chunks(MAX_FORGOTTEN) {
                 self.shard.change(chunk.iter().map(|(id, target)| (*target, Change::Producer(*id, None))))?;

@@ -7,14 +7,14 @@ use futures_util::TryStreamExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use thalweg_cluster_logs::CallFuture;
-use thalweg_delay_rules::transfer::{Export, Import, Part};
+use thalweg_delay_rules::transfer::{Export, Part, PartitionImport};
 use thalweg_delay_rules::{MAX_SHARD_MEMORY, Shard, Target, shard_of, stored};
 use thalweg_partition::append::AppendOptions;
 use thalweg_partition::errors;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::{ImportInShardRequest, ImportInShardResponse};
 use thalweg_state_transfer::{
-    Cut, Mode, OpenTransaction, Parts, TopicCopy, TopicOfRecord, TopicState, caller, malformed_part,
+    Cut, Import, Mode, OpenTransaction, Parts, TopicCopy, TopicOfRecord, TopicState, caller, malformed_part,
     records_of, shards, unreadable,
 };
 use thalweg_types::batch::{BatchError, BatchIter, BatchRef, check_crc};
@@ -58,11 +58,11 @@ impl TopicState for DelayedState {
         })
     }
 
-    fn import<'a>(&'a self, part: Bytes, topics: &'a [TopicCopy], mode: Mode) -> CallFuture<'a, ()> {
+    fn import<'a>(&'a self, part: Bytes, import: Import<'a>) -> CallFuture<'a, ()> {
         Box::pin(async move {
             let mut request = ImportInShardRequest::decode(part).map_err(malformed_part)?;
-            let topic = topics.iter().find(|topic| topic.source_id.0 == *request.topic_id);
-            let (Some(topic), Mode::Apply) = (topic, mode) else { return Ok(()) };
+            let topic = import.topics.iter().find(|topic| topic.source_id.0 == *request.topic_id);
+            let (Some(topic), Mode::Apply) = (topic, import.mode) else { return Ok(()) };
             let delays = &self.0;
             let until = caller().until();
             request.topic_id = topic.id.0.to_vec().into();
@@ -178,13 +178,13 @@ pub async fn import_here(
         ));
     };
     let target = Target { topic_id, partition: PartitionId(request.partition) };
-    let import = Import { target, topic: topic.name.as_str() };
+    let import = PartitionImport { target, topic: topic.name.as_str() };
     let sequence = Sequence(request.sequence);
     delays.local.partitions.room_on_disks().await;
 
     let state = shard.state().await?;
     let expected = import.next_sequence(&state);
-    if topic.is_restoring() && sequence >= expected {
+    if topic.awaits_restored_offsets() && sequence >= expected {
         if sequence > expected {
             let message = "the shard has lost earlier delayed records of the restored topic; retry";
             return Err(ApiError::new(ErrorCode::StorageError, message));

@@ -82,7 +82,7 @@ pub trait TopicLookup {
     fn may_read(&self, _reader: &Reader, _topic: &TopicName) -> bool {
         true
     }
-    /// Whether the topic is being restored from a backup.
+    /// Whether the topic is being restored, so that its readers lack their state.
     fn is_restoring(&self, _topic: &TopicName) -> bool {
         false
     }

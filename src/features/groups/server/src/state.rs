@@ -11,13 +11,13 @@ use thalweg_group_rules::{Change, CommittedOffset, Group, GroupRecord};
 use thalweg_proto::internal::v1::MirroredOffsets;
 use thalweg_proto::{ApiError, v1};
 use thalweg_state_transfer::{
-    Cut, Mode, OpenTransaction, Parts, StateRecord, TopicCopy, TopicState, caller, decode_part, encode_part,
-    replay, shards,
+    Cut, Import, Mode, OpenTransaction, Parts, StateRecord, TopicCopy, TopicState, caller, decode_part,
+    encode_part, replay, shards,
 };
 use thalweg_types::group::GroupId;
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
 use thalweg_types::transaction::{EndMarker, UNKNOWN_MARKER};
-use thalweg_types::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, Timestamp, TopicId};
+use thalweg_types::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, Timestamp, TopicId, TopicName};
 
 /// The most offsets in one call. With the longest metadata that Kafka allows, it has less than 4 MiB.
 const OFFSETS_PER_CALL: usize = 100;
@@ -44,10 +44,11 @@ struct SavedOffset {
 impl TopicState for Groups {
     fn export<'a>(&'a self, cut: &'a dyn Cut, topics: &'a [TopicCopy], parts: Parts) -> CallFuture<'a, ()> {
         Box::pin(async move {
+            let topics = BTreeMap::from_iter(topics.iter().map(|topic| (&topic.source_name, topic)));
             for shard in shards(cut, OFFSETS_TOPIC) {
                 let mut saved = Vec::new();
                 for (id, group) in SavedShard::load(cut, shard).await?.groups {
-                    for offsets in offsets_in(&group, topics).chunks(OFFSETS_PER_CALL) {
+                    for offsets in offsets_in(&group, &topics).chunks(OFFSETS_PER_CALL) {
                         let filter = group.filter.clone();
                         saved.push(SavedGroup { id: id.to_string(), filter, offsets: offsets.to_vec() });
                     }
@@ -60,10 +61,10 @@ impl TopicState for Groups {
         })
     }
 
-    fn import<'a>(&'a self, part: Bytes, topics: &'a [TopicCopy], mode: Mode) -> CallFuture<'a, ()> {
+    fn import<'a>(&'a self, part: Bytes, import: Import<'a>) -> CallFuture<'a, ()> {
         Box::pin(async move {
             let saved: Vec<SavedGroup> = decode_part(&part)?;
-            let imports = Vec::from_iter(saved.iter().map(|group| import_group(self, group, topics, mode)));
+            let imports = Vec::from_iter(saved.iter().map(|group| import_group(self, group, import)));
             stream::iter(imports).buffer_unordered(CALLS_PER_PART).try_collect().await
         })
     }
@@ -79,28 +80,31 @@ impl TopicState for Groups {
     }
 }
 
-async fn import_group(
-    groups: &Groups,
-    saved: &SavedGroup,
-    topics: &[TopicCopy],
-    mode: Mode,
-) -> Result<(), ApiError> {
+async fn import_group(groups: &Groups, saved: &SavedGroup, import: Import<'_>) -> Result<(), ApiError> {
     let to_commit = |one: &SavedOffset| {
-        let topic = topics.iter().find(|topic| topic.source_id == one.topic)?;
+        let topic = import.topics.iter().find(|topic| topic.source_id == one.topic)?;
+        let (offset, epoch) = match import.readers {
+            Some(readers) => (readers.offset_of_group(&saved.id, topic, one.partition)?, LeaderEpoch::NONE),
+            None => (one.offset, one.leader_epoch),
+        };
         Some(v1::OffsetToCommit {
             topic: topic.name.to_string(),
             topic_id: topic.id.0.to_vec().into(),
             partition: one.partition.get(),
-            offset: one.offset.get(),
+            offset: offset.get(),
             metadata: one.metadata.clone(),
-            leader_epoch: (one.leader_epoch != LeaderEpoch::NONE).then(|| one.leader_epoch.get()),
+            leader_epoch: (epoch != LeaderEpoch::NONE).then(|| epoch.get()),
         })
     };
-    let offsets = match mode {
+    let mut offsets = Vec::from_iter(saved.offsets.iter().filter_map(to_commit));
+    // A restore that chooses the offsets commits them too, so only a filter is left to import.
+    if offsets.is_empty() || (import.readers.is_some() && saved.filter.is_empty()) {
+        return Ok(());
+    }
+    if import.mode == Mode::Check {
         // The coordinator still checks that the id is free, or that of a group.
-        Mode::Check => Vec::new(),
-        Mode::Apply => saved.offsets.iter().filter_map(to_commit).collect(),
-    };
+        offsets.clear();
+    }
     let request = v1::CommitOffsetsRequest { group_id: saved.id.clone(), offsets, ..Default::default() };
     let filter = Some(saved.filter.clone());
     let error = match call::restore(groups, &caller(), request, filter, MirroredOffsets::Unspecified).await {
@@ -115,21 +119,21 @@ async fn import_group(
     })
 }
 
-fn offsets_in(group: &Group, topics: &[TopicCopy]) -> Vec<SavedOffset> {
+fn offsets_in(group: &Group, topics: &BTreeMap<&TopicName, &TopicCopy>) -> Vec<SavedOffset> {
     let mut offsets = Vec::new();
-    for topic in topics {
-        let partition =
-            |index: usize| (topic.source_name.clone(), PartitionId(i32::try_from(index).unwrap_or(i32::MAX)));
-        for ((_, partition), committed) in group.offsets.range(partition(0)..partition(topic.ends.len())) {
-            if committed.is_of(topic.source_id) && committed.offset >= Offset::ZERO {
-                offsets.push(SavedOffset {
-                    topic: topic.source_id,
-                    partition: *partition,
-                    offset: committed.offset,
-                    leader_epoch: committed.leader_epoch,
-                    metadata: committed.metadata.to_string(),
-                });
-            }
+    for ((name, partition), committed) in &group.offsets {
+        if let Some(topic) = topics.get(name)
+            && usize::try_from(partition.get()).is_ok_and(|index| index < topic.ends.len())
+            && committed.is_of(topic.source_id)
+            && committed.offset >= Offset::ZERO
+        {
+            offsets.push(SavedOffset {
+                topic: topic.source_id,
+                partition: *partition,
+                offset: committed.offset,
+                leader_epoch: committed.leader_epoch,
+                metadata: committed.metadata.to_string(),
+            });
         }
     }
     offsets

@@ -100,7 +100,7 @@ impl HeldRetention {
         let mut topics = Vec::new();
         for (id, partitions) in by_topic {
             // The queues of a restored topic get their offsets before the restore ends.
-            if let Some(topic) = image.topic_by_id(id).filter(|topic| !topic.is_restoring()) {
+            if let Some(topic) = image.topic_by_id(id).filter(|topic| !topic.awaits_restored_offsets()) {
                 topics.push((topic, partitions));
             }
         }

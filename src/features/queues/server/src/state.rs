@@ -6,20 +6,21 @@ use std::collections::BTreeMap;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::queue_call::Step;
-use thalweg_proto::internal::v1::{ImportQueue, ImportedTopic, QueueCall, SavedQueueRecord};
+use thalweg_proto::internal::v1::{ImportQueue, ImportedTopic, SavedQueueRecord};
 use thalweg_queue_rules::{QueueChange, QueueRecord, SavedQueue};
 use thalweg_state_transfer::{
-    Cut, Mode, Parts, TopicCopy, TopicState, caller, malformed_part, replay, shards,
+    Cut, Import, Mode, Parts, TopicCopy, TopicState, caller, malformed_part, replay, shards,
 };
 use thalweg_types::group::GroupId;
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::{TopicId, TopicName};
 use tonic_prost::prost::Message;
 
-/// A part is a [`QueueCall`] with an [`ImportQueue`] that has no topics yet.
+/// A part is an [`ImportQueue`] that has only records, all of one queue.
 impl TopicState for Queues {
     fn export<'a>(&'a self, cut: &'a dyn Cut, topics: &'a [TopicCopy], parts: Parts) -> CallFuture<'a, ()> {
         Box::pin(async move {
-            let names = BTreeMap::from_iter(topics.iter().map(|topic| (topic.source_id, &topic.source_name)));
+            let names = source_names(topics);
             for shard in shards(cut, OFFSETS_TOPIC) {
                 let mut queues = BTreeMap::<GroupId, SavedQueue>::new();
                 let apply = |key: &[u8], value: Option<&[u8]>| {
@@ -38,32 +39,58 @@ impl TopicState for Queues {
         })
     }
 
-    fn import<'a>(&'a self, part: Bytes, topics: &'a [TopicCopy], mode: Mode) -> CallFuture<'a, ()> {
+    fn import<'a>(&'a self, part: Bytes, import: Import<'a>) -> CallFuture<'a, ()> {
         Box::pin(async move {
-            let QueueCall { group_id, step, .. } = QueueCall::decode(part).map_err(malformed_part)?;
-            let Some(Step::Import(saved)) = step else { return Err(malformed_part("it has no queue")) };
-            let request = ImportQueue {
-                records: saved.records,
-                topics: topics.iter().map(imported).collect(),
-                metadata_version: self.context.metadata.image().version().get(),
-                validate_only: mode == Mode::Check,
-            };
-            let imported = self.ask(&caller(), &group_id, Step::Import(request)).await;
-            imported.map(drop).map_err(|error| {
-                let message = format!("the queue {group_id} cannot get its state: {}", error.message);
-                ApiError::new(error.code, message).with_field("without_groups")
-            })
+            let (id, saved) = decode(part)?;
+            let parts = saved.into_parts(&source_names(import.topics));
+            if parts.is_empty()
+                || !import.readers.map_or(Ok(true), |readers| readers.has_queue(id.as_str()))?
+            {
+                return Ok(());
+            }
+            for part in parts {
+                let request = ImportQueue {
+                    records: records_of(&id, part),
+                    topics: import.topics.iter().map(imported).collect(),
+                    metadata_version: self.context.metadata.image().version().get(),
+                    validate_only: import.mode == Mode::Check,
+                };
+                self.ask(&caller(), id.as_str(), Step::Import(request)).await.map_err(|error| {
+                    let message = format!("the queue {id} cannot get its state: {}", error.message);
+                    ApiError::new(error.code, message).with_field("without_groups")
+                })?;
+            }
+            Ok(())
         })
     }
 }
 
-fn encode(id: &GroupId, part: Vec<QueueChange>) -> Bytes {
+fn source_names(topics: &[TopicCopy]) -> BTreeMap<TopicId, &TopicName> {
+    topics.iter().map(|topic| (topic.source_id, &topic.source_name)).collect()
+}
+
+fn records_of(id: &GroupId, part: Vec<QueueChange>) -> Vec<SavedQueueRecord> {
     let records = part.into_iter().filter_map(|change| {
         let (key, value) = QueueRecord { group: id.clone(), change }.encode();
         Some(SavedQueueRecord { key: key.into(), value: value?.into() })
     });
-    let step = Step::Import(ImportQueue { records: records.collect(), ..ImportQueue::default() });
-    QueueCall { group_id: id.to_string(), earlier_attempts: 0, step: Some(step) }.encode_to_vec().into()
+    records.collect()
+}
+
+fn encode(id: &GroupId, part: Vec<QueueChange>) -> Bytes {
+    ImportQueue { records: records_of(id, part), ..ImportQueue::default() }.encode_to_vec().into()
+}
+
+fn decode(part: Bytes) -> Result<(GroupId, SavedQueue), ApiError> {
+    let mut id = None;
+    let mut queue = SavedQueue::default();
+    for record in ImportQueue::decode(part).map_err(malformed_part)?.records {
+        let QueueRecord { group, change } =
+            QueueRecord::decode(&record.key, Some(&record.value)).map_err(malformed_part)?;
+        id = Some(group);
+        queue.replay(change);
+    }
+    Ok((id.ok_or_else(|| malformed_part("it has no queue"))?, queue))
 }
 
 fn imported(topic: &TopicCopy) -> ImportedTopic {

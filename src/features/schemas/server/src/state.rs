@@ -11,7 +11,7 @@ use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::{SavedSchemas, SchemaRecord};
 use thalweg_schema_rules::{Change, Draft, Registry};
 use thalweg_state_transfer::{
-    Cut, Mode, Parts, TopicCopy, TopicState, caller, malformed_part, replay, shards,
+    Cut, Import, Mode, Parts, TopicCopy, TopicState, caller, malformed_part, replay, shards,
 };
 use thalweg_types::internal_topics::SCHEMAS_TOPIC;
 use tonic_prost::prost::Message;
@@ -41,9 +41,9 @@ impl TopicState for Schemas {
         })
     }
 
-    fn import<'a>(&'a self, part: Bytes, topics: &'a [TopicCopy], mode: Mode) -> CallFuture<'a, ()> {
+    fn import<'a>(&'a self, part: Bytes, import: Import<'a>) -> CallFuture<'a, ()> {
         Box::pin(async move {
-            self.add_saved(part, topics, mode).await.map_err(|error| {
+            self.add_saved(part, import.topics, import.mode).await.map_err(|error| {
                 let message = format!("the schemas of the records cannot be restored: {}", error.message);
                 ApiError::new(error.code, message).with_field("without_schemas")
             })

@@ -6,7 +6,7 @@ mod recover;
 mod snapshot;
 
 pub(crate) use checkpoints::{THINNING, save_checkpoint};
-pub(crate) use snapshot::Snapshot;
+pub(crate) use snapshot::{Snapshot, is_uploading};
 pub(crate) use thalweg_object_store::offsets_plan::{Choice, OffsetsPlan, SourceTopic, TopicOffsets};
 
 use crate::Tiering;

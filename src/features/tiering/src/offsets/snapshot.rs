@@ -9,11 +9,11 @@ use thalweg_cluster_logs::logs::FoundOffset;
 use thalweg_metadata::{MetadataImage, PartitionImage, TopicImage};
 use thalweg_object_store::checkpoint::{Checkpoint, CheckpointTopic, PartitionEnd};
 use thalweg_object_store::topics::{SavedGroups, SavedOffset};
-use thalweg_offset_import::{Export, ExportGaps};
+use thalweg_offset_import::{Export, ExportGaps, OffsetsWithoutEnds};
 use thalweg_proto::{ApiError, v1};
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
 use thalweg_types::shard::shard_of;
-use thalweg_types::{ErrorCode, PartitionId, TopicId};
+use thalweg_types::{ErrorCode, PartitionId, Timestamp, TopicId};
 
 /// The time limit of the search for lost topics.
 const CALL_TIME: Duration = Duration::from_secs(5);
@@ -29,10 +29,13 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    /// Fails only if the controllers or the object store fail. `before` must be current.
-    pub async fn take(tiering: &Tiering, before: &MetadataImage) -> Result<Snapshot, ApiError> {
-        let taken_at = tiering.local.context.clock.now();
-        let begun = tiering.offsets.begin_export(before, TopicImage::uses_tier).await;
+    /// Completes an export that has begun at `taken_at`. Fails only if the controllers or the object store fail.
+    pub async fn take(
+        tiering: &Tiering,
+        before: &MetadataImage,
+        begun: OffsetsWithoutEnds<'_>,
+        taken_at: Timestamp,
+    ) -> Result<Snapshot, ApiError> {
         let remains = Remains::find(&tiering.local, tiering.tier()?, CALL_TIME).await?;
         let Export { groups, gaps, image, ends } = begun.read_ends().await?;
         let mut offsets = BTreeMap::new();
@@ -148,7 +151,7 @@ fn add_epochs(
     }
 }
 
-fn is_uploading(topic: &TopicImage) -> bool {
+pub(crate) fn is_uploading(topic: &TopicImage) -> bool {
     topic.config.remote_storage_enable && !topic.config.remote_log_copy_disable
 }
 

@@ -4,12 +4,13 @@ use super::Restore;
 use super::lineage::is_restored_from;
 use super::plan::RestorePlan;
 use super::records::folder;
+use super::state::OF_READERS_AND_WRITERS;
 use super::topic::{Stage, TopicPlan};
 use crate::{api_error, offsets};
 use thalweg_metadata::tier::TierChange;
 use thalweg_object_store::{Folder, Manifest};
 use thalweg_proto::ApiError;
-use thalweg_state_transfer::Mode;
+use thalweg_state_transfer::{Mode, StateKind};
 use thalweg_types::LeaderEpoch;
 use thalweg_types::tier::{ManifestId, TierState};
 
@@ -22,6 +23,7 @@ impl Restore<'_> {
         plan.topics.iter().try_for_each(|topic| topic.check_permissions(&self.caller.access))?;
         let mut states = self.write_objects(&plan.topics).await?.into_iter();
         self.restore_schemas(plan).await?;
+        self.import_state(&plan.topics, &[StateKind::DenyRules], Mode::Apply).await?;
 
         self.progress.begin("creating topics", plan.topics.len());
         for topic in &mut plan.topics {
@@ -31,6 +33,9 @@ impl Restore<'_> {
             }
             self.progress.advance();
         }
+
+        self.progress.begin("restoring queues and delayed records", 0);
+        self.import_state(&plan.topics, &OF_READERS_AND_WRITERS, Mode::Apply).await?;
 
         // This lets the consumers start, so the topics to which they write must exist by now.
         self.progress.begin("restoring the offsets of groups", plan.topics.len());

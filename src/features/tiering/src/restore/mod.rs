@@ -1,7 +1,7 @@
 //! Creates topics from the object store.
 //!
 //! ```text
-//!   select ──► plan ──► check the objects ──► manifests ──► schemas ──► topics ──► offsets of groups
+//!   select ──► plan ──► check the objects ──► manifests ──► schemas ──► topics ──► state and offsets
 //!   └────────── changes nothing ──────────┘   └───────────── each step can be repeated ────────────┘
 //! ```
 //! A restore runs as a job in one broker, which stores nothing about it. The id of a restored topic names its
@@ -14,6 +14,7 @@ mod plan;
 mod records;
 mod report;
 mod select;
+mod state;
 mod topic;
 
 pub(crate) use jobs::Jobs;

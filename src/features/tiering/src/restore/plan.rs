@@ -1,11 +1,13 @@
 //! [`RestorePlan`]: all that a restore will do. Making it changes nothing.
 
 use super::Restore;
+use super::state::OF_READERS_AND_WRITERS;
 use super::topic::{Stage, TopicPlan};
 use crate::{RestoredSchemas, api_error, histories, offsets};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use thalweg_metadata::MetadataImage;
+use thalweg_object_store::offsets_plan::choose_states;
 use thalweg_proto::{ApiError, v1};
 use thalweg_state_transfer::{Mode, protect_copy};
 use thalweg_types::access::{Operation, Resource};
@@ -59,6 +61,8 @@ impl Restore<'_> {
             topic.refusals.extend(checked.err());
         }
         self.skip_started_groups(&mut plan.topics).await?;
+        self.progress.begin("checking queues and delayed records", 0);
+        self.import_state(&plan.topics, &OF_READERS_AND_WRITERS, Mode::Check).await?;
         if !self.request.without_schemas {
             self.progress.begin("checking schemas", 0);
             plan.schemas = self.merge_schemas(&plan, true).await?;
@@ -94,7 +98,7 @@ impl Restore<'_> {
             .await
     }
 
-    /// Chooses the offsets of the groups in the topics of one old cluster.
+    /// Chooses the offsets of the groups, and the saved states, for the topics of one old cluster.
     async fn plan_offsets(&self, plan: &mut RestorePlan, owner: &str) -> Result<(), ApiError> {
         self.progress.begin("choosing the offsets of groups", 0);
         let topics = Vec::from_iter(plan.topics.iter_mut().filter(|topic| topic.source.owner == owner));
@@ -106,10 +110,23 @@ impl Restore<'_> {
         let before = self.request.offsets_before_ms.map(Timestamp);
         let choice = offsets::Choice { is_newest: self.request.newest_offsets, before };
         let planned = offsets::plan(self.tier, owner, &sources, choice).await.map_err(api_error)?;
+        let states = choose_states(self.tier.objects(), self.tier.reads(), owner, &sources);
+        let states = states.await.map_err(api_error)?;
         let mut has_groups = false;
-        for (topic, offsets) in topics.into_iter().zip(planned.topics) {
+        let mut without_state = BTreeSet::new();
+        for ((topic, offsets), states) in topics.into_iter().zip(planned.topics).zip(states) {
+            if states.newest.is_none() && topic.stage != Stage::Finished {
+                without_state.insert(topic.source.saved.name.clone());
+            }
+            topic.states = states;
             has_groups |= topic.stage != Stage::Finished && !offsets.groups.is_empty();
             topic.offsets = offsets;
+        }
+        if !without_state.is_empty() {
+            plan.not_restored.push(format!(
+                "the queues, filters, delayed records and deny rules of topics for which the store has none: {}",
+                self.visible_names(&without_state)
+            ));
         }
         if has_groups && !planned.lagging_topics.is_empty() {
             plan.warnings.push(format!(

@@ -10,12 +10,11 @@ use thalweg_types::Timestamp;
 /// The most segments in each list of a partition.
 const MAX_LISTED: usize = 100;
 /// The state of a cluster that the object store never has.
-const NEVER_SAVED: [&str; 5] = [
+const NEVER_SAVED: [&str; 4] = [
     "records that were not uploaded, which can be parts of the last transactions",
     "topics without remote.storage.enable, such as compacted ones",
-    "the positions and settings of queues, and delayed records that still waited",
     "the state of producers, so a repeated write is not recognised, not even by its write_id",
-    "users, tokens, access rules, roles and quotas",
+    "users, tokens, rules that allow access, roles and quotas",
 ];
 
 /// The response for a plan, whether it was carried out or not.

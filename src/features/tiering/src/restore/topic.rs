@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use thalweg_cluster_logs::caller::Access;
 use thalweg_metadata::command::{CreateTopic, PlacementSpec};
 use thalweg_metadata::{Command, MetadataImage, TopicImage, dry_run};
+use thalweg_object_store::offsets_plan::ChosenStates;
 use thalweg_object_store::topics::{self, SavedTopic};
 use thalweg_object_store::{Manifest, Retention};
 use thalweg_proto::ApiError;
@@ -57,6 +58,7 @@ pub(super) struct TopicPlan {
     /// The results of the checks of each partition.
     pub findings: Vec<Findings>,
     pub offsets: TopicOffsets,
+    pub states: ChosenStates,
     /// The number of groups that are left out, because the caller may not read them.
     pub skipped_groups: usize,
     pub failed_groups: BTreeMap<String, ApiError>,
@@ -98,6 +100,7 @@ impl Restore<'_> {
             manifests: Vec::new(),
             findings: Vec::new(),
             offsets: TopicOffsets::default(),
+            states: ChosenStates::default(),
             skipped_groups: 0,
             failed_groups: BTreeMap::new(),
             refusals: Vec::new(),

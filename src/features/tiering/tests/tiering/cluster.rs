@@ -18,6 +18,7 @@ use thalweg_object_store::StoreLocation;
 use thalweg_object_store::topics::SavedTopic;
 use thalweg_offset_import::OffsetImporter;
 use thalweg_proto::{ApiError, v1};
+use thalweg_state_transfer::{DenyRules, States};
 use thalweg_tiering::{RestoredSchemas, SchemaBackup, Tiering, TieringSettings};
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
 use thalweg_types::{ErrorCode, Offset, PartitionId, TopicId};
@@ -138,7 +139,9 @@ pub fn start_tiering(
     let tasks = Arc::new(ClusterTasks::of(&local));
     let offsets = Arc::new(OffsetImporter::new(local.clone(), logs.clone(), groups.clone()));
     let settings = TieringSettings { location: None, is_default };
-    let tiering = Arc::new(Tiering::new(local, tasks, offsets, registry.clone(), settings));
+    let states = States::new(|_| Arc::new(DenyRules(local.clone())));
+    let tiering =
+        Arc::new(Tiering::new(local, logs.clone(), states, tasks, offsets, registry.clone(), settings));
     tokio::spawn(Arc::clone(&tiering).watch(Duration::from_secs(1)));
     tiering
 }

@@ -5,8 +5,11 @@
 
 mod coverage;
 mod search;
+mod states;
 #[cfg(test)]
 mod tests;
+
+pub use states::{ChosenStates, choose_states};
 
 use crate::checkpoint::{self, Checkpoint, CheckpointId};
 use crate::topics::{self, SavedOffset, SavedTopic};

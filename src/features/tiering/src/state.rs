@@ -1,0 +1,198 @@
+//! [`StateSaver`]: stores what the features export for tiered topics, and deletes the states that no restore needs.
+
+use crate::offsets::is_uploading;
+use crate::{Tiering, api_error};
+use bytes::Bytes;
+use futures_util::future::try_join;
+use ring::digest;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use thalweg_cluster_logs::local::partitions::{BrokerTier, Work};
+use thalweg_metadata::{MetadataImage, TopicImage};
+use thalweg_object_store::TierError;
+use thalweg_object_store::checkpoint::{Checkpoint, CheckpointId, Series};
+use thalweg_object_store::state::{PartsObject, SavedState, StateFolder};
+use thalweg_proto::ApiError;
+use thalweg_state_transfer::{LiveCut, Parts, StateKind, TopicCopy};
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::{Offset, TopicId};
+
+pub(crate) const DELETING: Work =
+    Work { name: "old states", consequence: "old copies of queues and delayed records are not deleted" };
+/// The size at which an object with parts is full.
+const OBJECT_BYTES: usize = 8 << 20;
+/// Exports read at most this much of the internal topics on average. Larger states are saved less often.
+const READ_BYTES_PER_SECOND: usize = 8 << 20;
+
+/// The objects of a state, by the SHA-256 of their kind and their parts.
+type ObjectsByHash = BTreeMap<Vec<u8>, PartsObject>;
+
+/// The states that this broker has saved since it was elected.
+#[derive(Default)]
+pub(crate) struct StateSaver {
+    last: Option<(CheckpointId, SavedState)>,
+    /// The next state shares these objects if it has the same parts.
+    objects_of_last: ObjectsByHash,
+    /// When the store has the records of this state, the earlier states are deleted.
+    awaited: Option<(CheckpointId, SavedState)>,
+    /// The last state before which all others are deleted.
+    oldest: Option<CheckpointId>,
+    pause: Duration,
+}
+
+/// A state whose parts are stored, but not yet its index.
+pub(crate) struct Exported {
+    id: CheckpointId,
+    folder: StateFolder,
+    topics: Vec<TopicId>,
+    objects: Vec<PartsObject>,
+    by_hash: ObjectsByHash,
+}
+
+impl StateSaver {
+    /// Exports the state of all tiered topics, and stores its parts. `None` if the cluster has no groups yet.
+    pub async fn export(
+        &mut self,
+        tiering: &Tiering,
+        tier: &BrokerTier,
+        image: &Arc<MetadataImage>,
+    ) -> Result<Option<Exported>, ApiError> {
+        let Some(offsets_topic) = image.topic(OFFSETS_TOPIC) else { return Ok(None) };
+        let series = Series { offsets_topic: offsets_topic.id, recovered_at: image.recovered_at() };
+        if self.last.as_ref().is_some_and(|(id, _)| id.series != series) {
+            *self = StateSaver::default();
+        }
+        let folder = StateFolder::list(tier.objects(), tier.owner()).await.map_err(api_error)?;
+        let id =
+            CheckpointId { number: folder.next_number(), series, attempt: rand::random(), is_partial: false };
+        let whole = image.topics().filter(|topic| topic.uses_tier() && !topic.awaits_restored_offsets());
+        let topics = Vec::from_iter(whole.map(|topic| as_itself(topic)));
+        let ids = topics.iter().map(|topic| topic.id).collect();
+        let mut exported =
+            Exported { id, folder, topics: ids, objects: Vec::new(), by_hash: BTreeMap::new() };
+
+        let cut = LiveCut::new(&*tiering.logs, Arc::clone(image));
+        // The registry is saved before each upload.
+        for kind in StateKind::ALL.into_iter().filter(|kind| *kind != StateKind::Schemas) {
+            let (parts, mut receiver) = Parts::channel();
+            let store = async {
+                let (mut next, mut bytes) = (Vec::new(), 0);
+                while let Some(part) = receiver.recv().await {
+                    bytes += part.len();
+                    next.push(part);
+                    if bytes >= OBJECT_BYTES {
+                        self.add_object(tier, &mut exported, kind, std::mem::take(&mut next)).await?;
+                        bytes = 0;
+                    }
+                }
+                self.add_object(tier, &mut exported, kind, next).await
+            };
+            try_join(store, tiering.states.of(kind).export(&cut, &topics, parts)).await?;
+        }
+        self.pause = Duration::from_secs((cut.read_bytes() / READ_BYTES_PER_SECOND) as u64);
+        Ok(Some(exported))
+    }
+
+    async fn add_object(
+        &self,
+        tier: &BrokerTier,
+        exported: &mut Exported,
+        kind: StateKind,
+        parts: Vec<Bytes>,
+    ) -> Result<(), ApiError> {
+        if parts.is_empty() {
+            return Ok(());
+        }
+        let mut hash = digest::Context::new(&digest::SHA256);
+        hash.update(kind.name().as_bytes());
+        parts.iter().for_each(|part| hash.update(part));
+        let hash = hash.finish().as_ref().to_vec();
+        let object = match self.objects_of_last.get(&hash).filter(|object| exported.folder.has(object)) {
+            Some(unchanged) => unchanged.clone(),
+            None => {
+                let place = (exported.id, exported.objects.len());
+                let stored = PartsObject::store(tier.objects(), tier.owner(), place, kind.name(), &parts);
+                stored.await.map_err(api_error)?
+            }
+        };
+        exported.by_hash.insert(hash, object.clone());
+        exported.objects.push(object);
+        Ok(())
+    }
+
+    /// Stores the index, unless nothing has changed. `checkpoint` and `image` must be newer than the export.
+    pub async fn finish(
+        &mut self,
+        tier: &BrokerTier,
+        exported: Exported,
+        checkpoint: &Checkpoint,
+        image: &MetadataImage,
+    ) -> Result<(), TierError> {
+        let Exported { id, folder, topics, objects, by_hash } = exported;
+        let mut checkpoint = checkpoint.clone();
+        checkpoint.topics.iter_mut().for_each(|topic| topic.groups.clear());
+        let new = SavedState { checkpoint, topics: topics.into_iter().collect(), objects };
+        let is_same = |(id, last): &(CheckpointId, SavedState)| {
+            folder.states().next() == Some(*id)
+                && (&last.topics, &last.objects) == (&new.topics, &new.objects)
+                && last.checkpoint.has_content_of(&new.checkpoint)
+        };
+        if !self.last.as_ref().is_some_and(is_same) {
+            new.store(tier.objects(), tier.owner(), id).await?;
+            self.last = Some((id, new));
+            self.objects_of_last = by_hash;
+        }
+        if tier.may_delete() {
+            self.delete_earlier(tier, &folder, image).await;
+        }
+        Ok(())
+    }
+
+    async fn delete_earlier(&mut self, tier: &BrokerTier, folder: &StateFolder, image: &MetadataImage) {
+        let has_ends = |(_, state): &&(CheckpointId, SavedState)| {
+            state.checkpoint.uploading().all(|topic| !topic.ends.contains(&None))
+        };
+        let last = self.last.as_ref().filter(has_ends).filter(|(id, _)| Some(*id) != self.oldest);
+        let is_ready = |(_, state): &&(CheckpointId, SavedState)| is_uploaded(&state.checkpoint, image);
+        let Some((id, state)) = last.filter(is_ready).or(self.awaited.as_ref().filter(is_ready)) else {
+            self.awaited = self.awaited.take().or_else(|| last.cloned());
+            return;
+        };
+        let deleted =
+            thalweg_object_store::delete(tier.objects(), folder.before(tier.owner(), *id, state)).await;
+        tier.report(DELETING, "", &deleted);
+        if deleted.is_ok() {
+            self.oldest = Some(*id);
+            self.awaited = None;
+        }
+    }
+
+    /// How long the next export should wait.
+    pub fn take_pause(&mut self) -> Duration {
+        std::mem::take(&mut self.pause)
+    }
+}
+
+/// A topic whose whole state is exported.
+fn as_itself(topic: &TopicImage) -> TopicCopy {
+    TopicCopy {
+        source_name: topic.name.clone(),
+        source_id: topic.id,
+        name: topic.name.clone(),
+        id: topic.id,
+        ends: vec![Offset(i64::MAX); topic.partitions.len()],
+    }
+}
+
+/// Whether the store has the records up to the checkpoint's ends, in all topics that still upload.
+fn is_uploaded(checkpoint: &Checkpoint, image: &MetadataImage) -> bool {
+    checkpoint.uploading().all(|taken| {
+        let uploading = image.topic_by_id(taken.id).filter(|topic| is_uploading(topic));
+        let partitions = uploading.into_iter().flat_map(|topic| topic.partitions.iter());
+        partitions.zip(&taken.ends).all(|(state, end)| {
+            let uploaded = state.tier.as_ref().map_or(Offset::ZERO, |tier| tier.end);
+            end.is_some_and(|end| end.is_uploaded || end.offset <= uploaded)
+        })
+    })
+}
