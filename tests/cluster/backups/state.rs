@@ -252,7 +252,7 @@ fn a_queue_repeats_the_jobs_whose_output_tiered_storage_may_lack() {
     old.ok("topic alter failed -c remote.max.lag.ms=1h");
     old.write("failed", "the output of the second job\n");
     assert_eq!(work(&old, "t", 1), "second\n");
-    old.ok("acl add analyst read t --deny");
+    old.ok("acl add analyst read group:q --deny");
     // The export of the first state with a new topic may have begun earlier, but not that of the next one.
     for topic in ["new", "newer"] {
         old.ok(&format!("topic create {topic} --partitions 1 -c remote.storage.enable=true"));

@@ -182,3 +182,31 @@ fn running_members_join_again_when_their_topic_is_restored() {
     dev.ok("backup restore t");
     assert_eq!(member.line(), b"2");
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_redrive_sends_only_the_dead_jobs_that_the_restored_topic_has() {
+    let dev = Dev::start();
+    dev.ok("topic create jobs failed --partitions 1");
+    dev.ok("queue configure q --dead-letter-topic failed");
+    for (count, job) in [(1, "early\n"), (2, "late\n")] {
+        dev.write("jobs", job);
+        finish_jobs(&dev, "nothing");
+        eventually("the letter is written", || (read(&dev, "failed").lines().count() == count).then_some(()));
+        if count == 1 {
+            take_point(&dev);
+        }
+    }
+    dev.ok("backup restore jobs --as checked");
+    dev.ok("topic delete jobs");
+    take_point(&dev);
+    dev.ok("backup restore checked --as jobs");
+    dev.ok("queue configure q --topic jobs");
+
+    let redriven = dev.command("queue retry q --from-dead-letter-topic").run();
+    assert!(redriven.stderr.contains("does not remember"), "{}", redriven.stderr);
+    assert_eq!(dev.ok("queue work q jobs --until-end"), "early\n");
+    dev.ok("queue retry q --topic jobs");
+    dev.ok("queue retry q --from-dead-letter-topic --include-unknown");
+    assert_eq!(dev.ok("queue work q jobs --until-end"), "late\n");
+}

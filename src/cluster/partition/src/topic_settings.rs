@@ -8,8 +8,12 @@ use thalweg_proto::ApiError;
 use thalweg_types::batch::TimestampType;
 use thalweg_types::compression::Compression;
 use thalweg_types::config::TopicConfig;
+use thalweg_types::internal_topics::DELAYED_TOPIC;
 use thalweg_types::planted::{Bug, planted};
 use thalweg_types::{ErrorCode, Timestamp};
+
+/// The time after which compaction erases delivered and cancelled records from `__delayed`, and so from backups.
+const ERASE_DELAYED_AFTER_MS: i64 = 24 * 60 * 60 * 1_000;
 
 /// The settings that a leader checks a batch against.
 #[derive(Debug, Clone, PartialEq)]
@@ -129,6 +133,9 @@ pub fn log_config(topic: &TopicImage) -> LogConfig {
     config.is_mirrored = topic.mirror.is_some();
     // A permit needs the coordinators, and they need the internal topics.
     config.needs_cleaning_permit = !topic.internal;
+    if topic.internal && topic.name.as_str() == DELAYED_TOPIC {
+        config.max_compaction_lag_ms.get_or_insert(ERASE_DELAYED_AFTER_MS);
+    }
     // A mirror deletes records only when its source has.
     if let Some(origin) = topic.unpromoted_mirror() {
         config.retention_ms = None;

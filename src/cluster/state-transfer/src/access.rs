@@ -29,6 +29,12 @@ impl TopicState for DenyRules {
             if self.0.context.metadata.image().cluster_id().is_some_and(|id| *id.0 == *cluster_id) {
                 saved.clear();
             }
+            if import.is_whole && import.mode == Mode::Apply {
+                let image = self.0.context.metadata.snapshot();
+                let is_new = |rule: &&AccessRule| !image.access().rules().contains(rule);
+                let new = saved.iter().filter(is_new).filter(|rule| rule.why_ineffective().is_none());
+                add_rules(&self.0, &Vec::from_iter(new.cloned())).await?;
+            }
             for topic in import.topics {
                 let image = self.0.context.metadata.snapshot();
                 if image.topic_by_id(topic.id).is_none_or(|own| own.awaits_restored_offsets()) {
@@ -56,12 +62,16 @@ pub async fn protect_copy(
     if mode == Mode::Check {
         return Ok(());
     }
+    add_rules(local, &rules).await
+}
+
+async fn add_rules(local: &LocalBroker, rules: &[AccessRule]) -> Result<(), ApiError> {
     for some in rules.chunks(MAX_ACCESS_CHANGES) {
         let changes = some.iter().cloned().map(AccessChange::AddRule).collect();
         let version = local.controller.change_access(changes, CALL_TIME).await?;
         local.wait_applied(version.get(), Instant::now() + CALL_TIME).await?;
         for rule in some {
-            tracing::info!(%rule, original, "a restored topic has got a rule of its original");
+            tracing::info!(%rule, "a restore has added a deny rule");
         }
     }
     Ok(())

@@ -116,6 +116,8 @@ pub struct Import<'a> {
     pub topics: &'a [TopicCopy],
     /// Whether it changes anything.
     pub mode: Mode,
+    /// Whether the topics stand for their whole cluster, so that all its deny rules return as they were.
+    pub is_whole: bool,
     /// `None`: all groups and queues return as they were saved.
     pub readers: Option<&'a dyn ChosenReaders>,
 }
@@ -222,7 +224,7 @@ impl States {
             let (parts, mut receiver) = Parts::channel();
             let import = async move {
                 while let Some(part) = receiver.recv().await {
-                    state.import(part, Import { topics, mode, readers: None }).await?;
+                    state.import(part, Import { topics, mode, is_whole: false, readers: None }).await?;
                 }
                 Ok(())
             };

@@ -70,6 +70,7 @@ async fn restore(admin: &Admin, wanted: Wanted, replication_factor: i32) {
     let request = v1::RestoreBackupRequest {
         cluster_id: wanted.cluster_id,
         point_id: Some(wanted.point),
+        with_access: wanted.topics.is_empty(),
         topics: wanted.topics,
         replication_factor: Some(replication_factor),
         ..Default::default()

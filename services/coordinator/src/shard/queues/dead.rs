@@ -214,7 +214,12 @@ fn claim(
         return LetterState::Foreign;
     }
     let Some(record) = record else { return LetterState::Unspecified };
-    let fate = queue.fate(record);
+    let named = dead_letter.source.as_ref().and_then(|source| image.topic(&source.topic));
+    let fate = match queue.fate(record) {
+        // The copy would go to another topic, which may have been created or restored to get rid of the record.
+        Fate::Dead | Fate::Retried if named.is_some_and(|named| named.id != record.at.topic) => Fate::Unknown,
+        fate => fate,
+    };
     if fate == Fate::Dead && !dead_letter.is_incomplete {
         queue.claim(record);
     }

@@ -13,7 +13,7 @@ use thalweg_metadata::tier::TierChange;
 use thalweg_partition::append::Write;
 use thalweg_partition::replicas::Lookup;
 use thalweg_partition::tier::TierContext;
-use thalweg_partition::{Engine, compaction, copy, retention};
+use thalweg_partition::{DiskUsage, Engine, compaction, copy, retention};
 use thalweg_proto::ApiError;
 use thalweg_types::{LeaderEpoch, MetadataVersion, Offset, PartitionId};
 use tokio::sync::watch;
@@ -103,6 +103,11 @@ impl LocalPartitions {
 
 /// Writes.
 impl LocalPartitions {
+    /// The usage of each file system that has data directories.
+    pub fn disk_usages(&self) -> Vec<DiskUsage> {
+        self.engine.replicas.logs().disk_usages()
+    }
+
     /// Waits while the disks have too many unsynced bytes. Call it before an append.
     pub async fn room_on_disks(&self) {
         self.engine.replicas.room_on_disks().await;

@@ -2,11 +2,11 @@
 
 use super::Authorizer;
 use std::collections::BTreeSet;
-use thalweg_types::access::{AccessRule, Decision, Operation, PatternType, Reader, Resource, ResourceType};
+use thalweg_types::access::{AccessRule, Decision, Operation, PatternType, Reader, Resource};
 use thalweg_types::{ErrorCode, Refusal};
 
 impl Authorizer<'_> {
-    /// The deny rules to add for the name `copy`. `saved` has further rules that applied to the original.
+    /// The deny rules to add for the name `copy`, and for its subjects. `saved` has further rules that applied to the original.
     ///
     /// Errors: `POLICY_VIOLATION` if a rule lets somebody read the copy, but not the original. No deny rule can
     /// take that back, because it would also hit the callers that may read both.
@@ -38,10 +38,21 @@ impl Authorizer<'_> {
             name: copy.to_owned(),
             ..rule
         });
+        // Subjects keep their names.
+        let mut for_subjects = Vec::new();
+        for subject in [format!("{original}-key"), format!("{original}-value")] {
+            let denials =
+                saved.iter().filter(|rule| rule.deny && selects_name(rule, Resource::subject(&subject)));
+            let literal = |rule: &AccessRule| AccessRule {
+                pattern_type: PatternType::Literal,
+                name: subject.clone(),
+                ..rule.clone()
+            };
+            for_subjects.extend(denials.filter(|rule| !present.contains(rule)).map(literal));
+        }
+        let new = for_copy.chain(for_subjects).filter(|rule| !present.contains(rule));
         // The controllers refuse new rules without an effect.
-        Ok(BTreeSet::from_iter(for_copy.filter(|rule| rule.why_ineffective().is_none()))
-            .into_iter()
-            .collect())
+        Ok(BTreeSet::from_iter(new.filter(|rule| rule.why_ineffective().is_none())).into_iter().collect())
     }
 
     /// Whether a rule allows reading the copy to callers for whom no rule decides about the original.
@@ -56,9 +67,13 @@ impl Authorizer<'_> {
 }
 
 fn selects(rule: &AccessRule, topic: &str) -> bool {
-    rule.resource_type == ResourceType::Topic
+    selects_name(rule, Resource::topic(topic))
+}
+
+fn selects_name(rule: &AccessRule, resource: Resource<'_>) -> bool {
+    rule.resource_type == resource.kind
         && match rule.pattern_type {
-            PatternType::Literal => rule.name == "*" || rule.name == topic,
-            PatternType::Prefixed => topic.starts_with(&rule.name),
+            PatternType::Literal => rule.name == "*" || rule.name == resource.name,
+            PatternType::Prefixed => resource.name.starts_with(&rule.name),
         }
 }

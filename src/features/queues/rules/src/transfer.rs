@@ -192,6 +192,10 @@ impl Queue {
             let first_seen = saved.topics.get(&topic.name).copied().flatten();
             let count = first_seen.filter(|(id, _)| *id == topic.source_id).map(|(_, count)| count);
             value.topics.insert(topic.name.clone(), count.map(|count| (topic.id, count)));
+        }
+        // A copy under another name needs them when it is restored under the old one.
+        let with_state = BTreeSet::from_iter(import.partitions().map(|(at, ..)| at.topic));
+        for topic in import.topics.values().filter(|topic| with_state.contains(&topic.id)) {
             value.origins.retain(|origin| origin.topic != topic.id);
             value.origins.extend(import.origins_of(topic));
         }

@@ -46,6 +46,9 @@ impl Restore<'_> {
         let image = self.current_image().await?;
         let mut plan = RestorePlan::default();
         let chosen = self.select(&image, &mut plan.not_restored).await?;
+        if !self.request.all {
+            plan.not_restored.push("the deny rules for groups, queues and other topics".to_owned());
+        }
         let describe = |candidate| self.describe(&image, candidate);
         plan.topics = self.progress.each("reading descriptions", chosen, describe).await?;
         self.find_records(&mut plan.topics).await?;

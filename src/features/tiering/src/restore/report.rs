@@ -10,9 +10,10 @@ use thalweg_types::Timestamp;
 /// The most segments in each list of a partition.
 const MAX_LISTED: usize = 100;
 /// The state of a cluster that the object store never has.
-const NEVER_SAVED: [&str; 4] = [
+const NEVER_SAVED: [&str; 5] = [
     "records that were not uploaded, which can be parts of the last transactions",
     "topics without remote.storage.enable, such as compacted ones",
+    "groups and queues that had not begun to read a restored topic, with their filters and settings",
     "the state of producers, so a repeated write is not recognised, not even by its write_id",
     "users, tokens, rules that allow access, roles and quotas",
 ];

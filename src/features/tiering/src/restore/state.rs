@@ -36,13 +36,9 @@ impl Restore<'_> {
                 }
             }
             for (owner, state, copies) in by_state {
-                self.import_kind(
-                    owner,
-                    state,
-                    *kind,
-                    Import { topics: &copies, mode, readers: Some(&readers) },
-                )
-                .await?;
+                let import =
+                    Import { topics: &copies, mode, is_whole: self.request.all, readers: Some(&readers) };
+                self.import_kind(owner, state, *kind, import).await?;
             }
         }
         Ok(())

@@ -25,7 +25,7 @@ impl Room {
     /// The room on this broker's disks. `None` if a file system does not tell its size.
     pub fn here(backups: &Backups) -> Option<Room> {
         let mut room = Room::default();
-        for disk in backups.local.engine.replicas.logs().disk_usages() {
+        for disk in backups.local.partitions.disk_usages() {
             if disk.capacity_bytes == 0 {
                 return None;
             }
