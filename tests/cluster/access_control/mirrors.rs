@@ -84,4 +84,14 @@ fn access_rules_and_their_removals_follow_on_request() {
     source.secured.admin(&["acl", "remove", "billing", "read", "t"]);
     await_text(&copy, &["acl", "check", "billing", "read", "t"], "denied");
     copy.admin(&["acl", "check", "local", "write", "t"]);
+
+    // A mirror of some topics allows nothing on others.
+    source.secured.admin(&["acl", "add", "shop", "read", "*"]);
+    source.secured.admin(&["acl", "add", "shop", "alter", "cluster"]);
+    await_text(&copy, &["acl", "check", "shop", "alter", "cluster"], "allowed");
+    copy.admin(&["mirror", "alter", "m", "--topic", "t,shop-*"]);
+    await_text(&copy, &["acl", "check", "shop", "alter", "cluster"], "denied");
+    for (topic, decision) in [("t", "allowed"), ("shop-new", "allowed"), ("salaries", "denied")] {
+        await_text(&copy, &["acl", "check", "shop", "read", topic], decision);
+    }
 }

@@ -29,6 +29,11 @@ fn new_topics_partitions_and_settings_follow_but_a_deletion_does_not() {
     let configs = |site: &Site| site.json("topic describe eu.orders")["configs"].take();
     eventually("the settings are equal", || (configs(&source) == configs(&copy)).then_some(()));
 
+    copy.ok("mirror alter m --exclude eu.own --topic eu.*,__offsets");
+    source.ok("topic create __offsets --partitions 1 -c confluent.value.schema.validation=true");
+    await_text(&copy, "topic describe __offsets", "value.schema.validation");
+    assert!(!copy.ok("topic list").contains("eu.tmp"), "the first exclusion has ended");
+
     source.ok("topic delete eu.orders");
     await_text(&copy, "cluster health", "the source has deleted the topic");
     assert_eq!(read(&copy, "eu.orders").lines().count(), 4);

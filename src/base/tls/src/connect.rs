@@ -102,6 +102,18 @@ pub(crate) fn explain(address: &str, trusted: &str, error: &io::Error) -> String
         {
             format!("the certificate of {address} {IS_A_CA}")
         }
+        Some(Error::InvalidCertificate(CertificateError::Other(other)))
+            if other.0.downcast_ref() == Some(&webpki::Error::UnsupportedCertVersion) =>
+        {
+            format!(
+                "the certificate of {address} is of X.509 version 1; issue one of version 3, with a subjectAltName"
+            )
+        }
+        Some(Error::InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. }))
+            if presented.is_empty() =>
+        {
+            format!("the certificate of {address} has no subjectAltName, and a common name is not enough")
+        }
         Some(Error::InvalidCertificate(error)) => {
             format!("the certificate of {address} is not accepted: {error}")
         }

@@ -218,9 +218,18 @@ fn settings(args: SettingsArgs, before: proto::MirrorSettings) -> proto::MirrorS
     let list = |given: Vec<String>, before| {
         if given.is_empty() { before } else { given.into_iter().filter(|one| !one.is_empty()).collect() }
     };
+    // One more exclusion must not end the earlier ones.
+    let mut excluded_topics = before.excluded_topics;
+    for pattern in args.exclude {
+        if pattern.is_empty() {
+            excluded_topics.clear();
+        } else if !excluded_topics.contains(&pattern) {
+            excluded_topics.push(pattern);
+        }
+    }
     proto::MirrorSettings {
         topics: list(args.topics, before.topics),
-        excluded_topics: list(args.exclude, before.excluded_topics),
+        excluded_topics,
         groups: list(args.groups, before.groups),
         without_schemas: args.schemas.map_or(before.without_schemas, |is_copied| !is_copied),
         schemas_topic: args.schemas_topic.unwrap_or(before.schemas_topic),

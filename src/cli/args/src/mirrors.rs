@@ -116,7 +116,7 @@ pub struct SettingsArgs {
     /// Topics to copy. * stands for any text. Can be repeated [default: *]
     #[arg(long = "topic", env = "THALWEG_MIRROR_TOPICS", value_name = "PATTERN", value_delimiter = ',')]
     pub topics: Vec<String>,
-    /// Topics to leave out. Can be repeated
+    /// Topics to leave out. Can be repeated. `alter` adds to the list, and an empty pattern clears it
     #[arg(long, env = "THALWEG_MIRROR_EXCLUDE", value_name = "PATTERN", value_delimiter = ',')]
     pub exclude: Vec<String>,
     /// Groups and queues whose offsets are copied. Can be repeated [default: *]

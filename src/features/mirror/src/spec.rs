@@ -4,6 +4,7 @@ use thalweg_metadata::mirror::{MirrorSpec, SourceAccess, SourceLogin, SourceTls}
 use thalweg_proto::{ApiError, v1};
 use thalweg_types::access::ScramMechanism;
 use thalweg_types::config::{self, Overrides};
+use thalweg_types::internal_topics::is_reserved;
 use thalweg_types::limits::{MAX_CONFIG_ENTRIES, MAX_REPLICATION_FACTOR};
 use thalweg_types::successor::REPLACED_BY;
 use thalweg_types::{Endpoint, ErrorCode, TopicName};
@@ -16,6 +17,18 @@ const MAX_PATTERNS: usize = 1_000;
 const MAX_TEXT_BYTES: usize = 1_024;
 /// The largest TLS file, in bytes. The list of all public CAs has about 200 KiB.
 const MAX_TLS_BYTES: usize = 256 << 10;
+
+/// The topics that Kafka and its operators keep about their own brokers. A mirror copies one only by its exact name.
+const TOPICS_OF_BROKERS: [&str; 8] = [
+    "__CruiseControlMetrics",
+    "__KafkaCruiseControl*",
+    "__amazon_msk_canary*",
+    "__cluster_metadata",
+    "__redpanda*",
+    "__remote_log_metadata",
+    "__share_group_state",
+    "__strimzi*",
+];
 
 /// Reads the addresses and credentials. No error repeats them.
 pub fn access(source: v1::MirrorSource) -> Result<SourceAccess, ApiError> {
@@ -138,7 +151,9 @@ fn configs(given: Overrides) -> Result<Overrides, ApiError> {
 /// Whether a mirror copies the topic with this name.
 pub fn wants_topic(spec: &MirrorSpec, name: &str) -> bool {
     let is_excluded = spec.excluded_topics.iter().any(|pattern| matches(pattern, name));
-    !name.starts_with("__") && !is_excluded && matches_any(&spec.topics, name)
+    let is_of_brokers = TOPICS_OF_BROKERS.iter().any(|pattern| matches(pattern, name))
+        && spec.topics.iter().all(|pattern| pattern != name);
+    !is_reserved(name) && !is_of_brokers && !is_excluded && matches_any(&spec.topics, name)
 }
 
 /// Whether one of the patterns matches a name. No patterns stand for all names.

@@ -17,6 +17,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 /// The size of a response, unless its first batch is larger.
 const FETCH_BYTES: usize = 8 << 20;
+/// The size after the source has withheld records. Kafka's consumers ask for as much.
+const SMALL_FETCH_BYTES: usize = 1 << 20;
 /// How long the source waits for new records.
 const LONG_POLL: Duration = Duration::from_millis(500);
 /// How long it waits while other partitions will be ready in a moment.
@@ -170,9 +172,12 @@ async fn fetch(shared: &Shared, connection: &mut Connection, slots: &mut Slots) 
     asking.sort_by_key(|slot| slot.served_at);
     let wanted = Vec::from_iter(asking.iter().map(|slot| (slot.position(), slot.fetch_offset())));
     let per_second = shared.task.spec.max_bytes_per_second.and_then(|rate| usize::try_from(rate).ok());
-    let max_bytes = per_second.map_or(FETCH_BYTES, |rate| (rate / 4).clamp(1, FETCH_BYTES));
-    let request =
-        wire::fetch(&wanted, max_bytes, if asking.len() < assigned { SHORT_POLL } else { LONG_POLL });
+    let is_small = asking.iter().any(|slot| slot.small_fetches > 0);
+    let limit = if is_small { SMALL_FETCH_BYTES } else { FETCH_BYTES };
+    let max_bytes = per_second.map_or(limit, |rate| (rate / 4).clamp(1, limit));
+    // In Kafka 3.7, the request's wait also limits a read from tiered storage.
+    let wait = if asking.len() < assigned && !is_small { SHORT_POLL } else { LONG_POLL };
+    let request = wire::fetch(&wanted, max_bytes, wait);
 
     let asked = Instant::now();
     let mut response = connection.call(&request).await??;

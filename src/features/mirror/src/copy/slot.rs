@@ -29,6 +29,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 const LONG_PAUSE: Duration = Duration::from_secs(2);
 /// A leader appends at most about twice this many bytes that its followers lack.
 const UNCOMMITTED_BYTES: usize = 16 << 20;
+/// How many small requests follow a response that has withheld records.
+const SMALL_FETCHES: u32 = 100;
 
 /// A partition, and the epochs in which it is copied.
 #[derive(Clone)]
@@ -74,6 +76,8 @@ pub struct Slot {
     pub retry_at: Instant,
     /// When it last got batches. Those that have waited longest come first in a request.
     pub served_at: Instant,
+    /// How many of the next requests must be small. Kafka gives up a read from its tiered storage after 500 ms.
+    pub small_fetches: u32,
     log: LogEnd,
     /// The leader epoch at [`LogEnd::source_start`].
     start_epoch: LeaderEpoch,
@@ -88,6 +92,7 @@ impl Slot {
             step: Step::Validate,
             retry_at: Instant::now(),
             served_at: Instant::now(),
+            small_fetches: 0,
             log: log_end(&assigned),
             start_epoch: LeaderEpoch::NONE,
             checkpoint: Offset::ZERO,
@@ -215,6 +220,7 @@ impl Slot {
             self.assigned.led.progress.lock().complete_at = Some(local.context.clock.now());
         }
         let is_withheld = had_room && next.pieces.is_empty() && next.end < fetched.high_watermark;
+        self.small_fetches = if is_withheld { SMALL_FETCHES } else { self.small_fetches.saturating_sub(1) };
         if !next.pieces.is_empty() {
             if next.lacks_records {
                 self.check_deletions(task).await?;
@@ -248,7 +254,8 @@ impl Slot {
             ));
         } else if is_withheld {
             self.assigned.led.report(Problem::transient(format!(
-                "the source does not send its records from offset {}; they may be damaged there",
+                "the source does not send its records from offset {}; they may be damaged there, or its tiered \
+                 storage is too slow for remote.fetch.max.wait.ms",
                 self.log.end
             )));
         } else {

@@ -3,10 +3,11 @@
 use super::Link;
 use crate::problem::{Findings, Problem};
 use crate::source::View;
+use crate::spec::wants_topic;
 use std::collections::BTreeSet;
 use thalweg_kafka::source::{self as wire, Code};
-use thalweg_metadata::mirror::MirrorChange;
-use thalweg_types::access::MAX_ACCESS_CHANGES;
+use thalweg_metadata::mirror::{MirrorChange, MirrorSpec};
+use thalweg_types::access::{AccessRule, MAX_ACCESS_CHANGES, PatternType, ResourceType};
 
 /// Adds the source's rules, and removes those that the mirror has added and the source no longer has.
 pub async fn copy(link: Link<'_>, view: &View) -> Result<Findings, Problem> {
@@ -16,9 +17,17 @@ pub async fn copy(link: Link<'_>, view: &View) -> Result<Findings, Problem> {
     };
     let mut findings = Findings::default();
     let mut wanted = BTreeSet::new();
+    let copied = copied_topics(link, view);
     for acl in acls {
         match acl.rule {
-            Ok(rule) => _ = wanted.insert(rule),
+            Ok(rule) => {
+                let limited = limited(&rule, link.spec, &copied);
+                if limited.is_empty() && rule.resource_type == ResourceType::Cluster {
+                    let why = "the mirror copies only some topics";
+                    findings.notes.push(format!("the access rule \"{rule}\" is not copied, because {why}"));
+                }
+                wanted.extend(limited);
+            }
             Err(why) if acl.is_denial => findings.problems.push(Problem::permanent(format!(
                 "no access rule that allows is copied, because one that denies cannot be: {why}"
             ))),
@@ -45,4 +54,46 @@ pub async fn copy(link: Link<'_>, view: &View) -> Result<Findings, Problem> {
             .await?;
     }
     Ok(findings)
+}
+
+/// The names of the source's topics that the mirror copies, or has promoted. A local topic can have taken a name.
+fn copied_topics<'a>(link: Link<'_>, view: &'a View) -> BTreeSet<&'a str> {
+    let image = link.image();
+    let promoted = image.mirrors().get(link.name).map(|mirror| &mirror.promoted);
+    let is_copied = |name: &&str| match image.topic(name) {
+        None => wants_topic(link.spec, name),
+        Some(own) => {
+            own.mirror.as_ref().is_some_and(|origin| origin.mirror == link.name)
+                || promoted.is_some_and(|promoted| promoted.contains(*name))
+        }
+    };
+    view.metadata.topics.keys().map(String::as_str).filter(is_copied).collect()
+}
+
+/// The rules that stand for a rule of the source. A mirror of some topics allows nothing on other ones.
+fn limited(rule: &AccessRule, spec: &MirrorSpec, copied: &BTreeSet<&str>) -> Vec<AccessRule> {
+    let selects_all = spec.topics.is_empty() || spec.topics.iter().any(|pattern| pattern == "*");
+    match rule.resource_type {
+        ResourceType::Cluster if !rule.deny && !selects_all => return Vec::new(),
+        ResourceType::Topic if !rule.deny && !(selects_all && spec.excluded_topics.is_empty()) => {}
+        _ => return vec![rule.clone()],
+    }
+    let with_name =
+        |pattern_type, name: &str| AccessRule { pattern_type, name: name.to_owned(), ..rule.clone() };
+    let prefix = match rule.pattern_type {
+        PatternType::Literal if rule.name == "*" => "",
+        PatternType::Literal => return Vec::from_iter(copied.contains(&*rule.name).then(|| rule.clone())),
+        PatternType::Prefixed => &rule.name,
+    };
+    // A rule for a prefix also covers the topics that are created after the promotion.
+    let patterns = spec.topics.iter().filter(|_| spec.excluded_topics.is_empty());
+    let prefixes = patterns.filter_map(|pattern| pattern.strip_suffix('*')).filter(|own| !own.contains('*'));
+    let common = Vec::from_iter(prefixes.filter_map(|own| {
+        if own.starts_with(prefix) { Some(own) } else { prefix.starts_with(own).then_some(prefix) }
+    }));
+    let others = copied
+        .iter()
+        .filter(|name| name.starts_with(prefix) && !common.iter().any(|one| name.starts_with(one)));
+    let for_prefixes = common.iter().map(|one| with_name(PatternType::Prefixed, one));
+    for_prefixes.chain(others.map(|name| with_name(PatternType::Literal, name))).collect()
 }

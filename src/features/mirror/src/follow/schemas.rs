@@ -65,7 +65,10 @@ impl Reader {
         let problems = self.copied.iter().flat_map(|(.., problems)| problems).chain(&self.unreadable);
         let problems =
             problems.map(|text| Problem::permanent(wire::shown(text)).about("a schema is not copied"));
-        Ok(Findings { problems: problems.collect(), notes: Vec::new() })
+        Ok(Findings {
+            problems: problems.collect(),
+            notes: self.registry.left_out().map(wire::shown).collect(),
+        })
     }
 
     /// Reads up to the present end of the topic.

@@ -6,13 +6,14 @@ use crate::problem::{Findings, Problem};
 use crate::source::View;
 use crate::spec::wants_topic;
 use futures_util::{StreamExt, stream};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_kafka::source::{self as wire, Bound, Code, SourceTopic};
 use thalweg_metadata::TopicImage;
 use thalweg_metadata::command::{CreateTopic, PlacementSpec};
 use thalweg_metadata::mirror::{COPIED_SETTINGS, MirrorChange, Phase, TopicChange, TopicMirror};
-use thalweg_types::config::{self, ConfigKey, Overrides};
+use thalweg_types::config::{
+    self, ConfigKey, OTHER_NAMES, Overrides, SchemaValidation, SubjectStrategy, TopicConfig,
+};
 use thalweg_types::successor::REPLACED_BY;
 use thalweg_types::{ErrorCode, Offset, TopicId, TopicName};
 
@@ -22,6 +23,8 @@ const PARALLEL_CHANGES: usize = 16;
 const SETTINGS_PER_REQUEST: usize = 500;
 /// A new topic has at least this many replicas, if the cluster has the brokers.
 const MIN_REPLICAS: usize = 3;
+/// The only limit for timestamps before Kafka 3.6. Later versions apply it while the newer settings have no limit.
+const OLD_TIMESTAMP_LIMIT: &str = "message.timestamp.difference.max.ms";
 
 /// The topic that a mirror topic copies.
 pub fn source_of<'a>(topic: &TopicImage, view: &'a View) -> Result<&'a SourceTopic, Problem> {
@@ -141,7 +144,9 @@ async fn add(
 ) -> Result<(), Problem> {
     let name = TopicName::new(name).map_err(|error| Problem::permanent(error.to_string()))?;
     if source.id == TopicId::default() {
-        return Err(Problem::permanent("it has no id at the source"));
+        return Err(Problem::permanent(
+            "it has no id at the source; Kafka needs inter.broker.protocol.version 2.8 or later for that",
+        ));
     }
     let mut overrides = link.spec.configs.clone();
     overrides.extend(settings.copied(link).0);
@@ -226,9 +231,38 @@ pub async fn copy_settings(link: Link<'_>, view: &View) -> Findings {
 
 /// The effective settings of a topic at the source.
 #[derive(Clone)]
-pub struct SourceSettings(BTreeMap<String, String>);
+pub struct SourceSettings(Overrides);
 
 impl SourceSettings {
+    /// Gives the settings that have other names at the source the names that are copied.
+    fn new(values: Overrides) -> SourceSettings {
+        let config = TopicConfig::resolve_lossy(&values);
+        let mut settings = SourceSettings(values);
+        for (part, validation, strategy) in [
+            ("key", config.key_schema_validation, config.key_subject_strategy),
+            ("value", config.value_schema_validation, config.value_subject_strategy),
+        ] {
+            if validation == SchemaValidation::Id {
+                settings.0.insert(format!("{part}.schema.validation"), "id".to_owned());
+            }
+            let strategy = match strategy {
+                SubjectStrategy::Topic => continue,
+                SubjectStrategy::Record => "record",
+                SubjectStrategy::TopicRecord => "topic-record",
+            };
+            settings.0.insert(format!("{part}.subject.name.strategy"), strategy.to_owned());
+        }
+        // The old limit has no effect in Thalweg.
+        if let Some(limit) = settings.0.remove(OLD_TIMESTAMP_LIMIT).filter(|_| !settings.can_fence()) {
+            for key in ["message.timestamp.before.max.ms", "message.timestamp.after.max.ms"] {
+                if settings.0.get(key).is_none_or(|own| own.parse() == Ok(i64::MAX)) {
+                    settings.0.insert(key.to_owned(), limit.clone());
+                }
+            }
+        }
+        settings
+    }
+
     fn can_fence(&self) -> bool {
         self.0.contains_key(REPLACED_BY)
     }
@@ -266,13 +300,14 @@ pub async fn read_settings(
     view: &View,
     topics: &[&str],
 ) -> Vec<Result<SourceSettings, Problem>> {
-    let keys = [&COPIED_SETTINGS[..], &[REPLACED_BY]].concat();
+    let mut keys = [&COPIED_SETTINGS[..], &[REPLACED_BY, OLD_TIMESTAMP_LIMIT]].concat();
+    keys.extend(OTHER_NAMES.iter().map(|key| key.name));
     let mut results = Vec::new();
     for some in topics.chunks(SETTINGS_PER_REQUEST) {
         let mut response = link.source.call(&view.address, &wire::describe_configs(some, &keys)).await;
         results.extend(some.iter().map(
             |name| match response.as_mut().map(|response| response.remove(*name)) {
-                Ok(Some(Ok(values))) => Ok(SourceSettings(values)),
+                Ok(Some(Ok(values))) => Ok(SourceSettings::new(values)),
                 Ok(Some(Err(code))) if code.is_denial() => Err(Problem::permanent(
                     "at the source, the mirror's user lacks the right to describe its settings",
                 )),

@@ -127,7 +127,7 @@ pub fn list_offsets(wanted: &[Position<'_>], bound: Bound) -> Request<Located> {
     let isolation_level = if bound == Bound::StableEnd { READ_COMMITTED } else { 0 };
     let request =
         message!(ListOffsetsRequest { replica_id: CONSUMER, isolation_level, topics: topics.collect() });
-    Request::new(&request, 7, 4 * MIB, |response| {
+    Request::new(&request, 5, 4 * MIB, |response| {
         let mut located = Located::new();
         for topic in response.topics {
             let found = topic.partitions.into_iter().map(|one| {

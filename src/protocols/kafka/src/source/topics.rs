@@ -158,7 +158,7 @@ pub fn describe_acls() -> Request<Result<Vec<Acl>, Code>> {
         operation: ANY,
         permission_type: ANY,
     });
-    Request::new(&request, 3, 16 * MIB, |response| {
+    Request::new(&request, 2, 16 * MIB, |response| {
         let mut acls = Vec::new();
         for resource in response.resources {
             // Each rule gets a copy of the name.

@@ -29,6 +29,7 @@ pub struct SourceRegistry {
     removed: imbl::OrdSet<(VersionKey, i32)>,
     /// The subjects that have or had settings. The empty name stands for the registry.
     configured: imbl::OrdSet<Arc<str>>,
+    left_out: confluent::LeftOut,
 }
 
 impl SourceRegistry {
@@ -44,7 +45,7 @@ impl SourceRegistry {
                     value: value.map(|value| value.to_vec().into()),
                 }]
             }
-            RegistryFormat::Confluent => confluent::records(&self.state, key, value)?,
+            RegistryFormat::Confluent => confluent::records(&self.state, key, value, &mut self.left_out)?,
         };
         let mut next = Draft::new(&self.state);
         next.add(records).map_err(|error| error.message)?;
@@ -68,6 +69,11 @@ impl SourceRegistry {
         }
         self.state = next.state;
         Ok(())
+    }
+
+    /// The contexts and settings of the source that Thalweg does not have, one sentence each.
+    pub fn left_out(&self) -> impl Iterator<Item = &str> {
+        self.left_out.values().map(String::as_str)
     }
 
     /// Whether the source has never had a version or a setting.

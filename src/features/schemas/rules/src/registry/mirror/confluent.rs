@@ -7,6 +7,21 @@ use serde_json::Value;
 use thalweg_proto::internal::v1::{SchemaRecord, StoredSchema, StoredSchemaVersion};
 use thalweg_proto::v1;
 
+/// The most entries of a [`LeftOut`].
+const MAX_LEFT_OUT: usize = 100;
+/// The settings of a subject that change what its clients get, and that Thalweg does not have.
+const OTHER_SETTINGS: [&str; 6] = [
+    "alias",
+    "compatibilityGroup",
+    "defaultMetadata",
+    "overrideMetadata",
+    "defaultRuleSet",
+    "overrideRuleSet",
+];
+
+/// A sentence for each context that is left out, and for each subject whose settings are left out in part.
+pub(super) type LeftOut = imbl::OrdMap<String, String>;
+
 #[derive(Deserialize)]
 struct RecordKey {
     keytype: String,
@@ -42,6 +57,8 @@ struct Reference {
 struct ConfigValue {
     compatibility_level: Option<String>,
     normalize: Option<bool>,
+    #[serde(flatten)]
+    others: serde_json::Map<String, Value>,
 }
 
 #[derive(Deserialize)]
@@ -55,11 +72,23 @@ pub(super) fn records(
     state: &Registry,
     key: &[u8],
     value: Option<&[u8]>,
+    left_out: &mut LeftOut,
 ) -> Result<Vec<SchemaRecord>, String> {
     let RecordKey { keytype, subject, version } = parse(key)?;
     let subject = subject.unwrap_or_default();
     // Karapace writes a deletion as the text "null", or as no bytes.
     let value = value.filter(|value| !matches!(*value, b"" | b"null"));
+    // Each context counts its own ids, so its schemas would replace those of the default context.
+    if let Some((context, _)) = subject.strip_prefix(":.").and_then(|rest| rest.split_once(':')) {
+        if value.is_some() {
+            let sentence = format!("the schemas and settings of the context .{context} are not copied");
+            note(left_out, format!(":.{context}:"), sentence);
+        }
+        return Ok(Vec::new());
+    }
+    if keytype == "CONFIG" {
+        left_out.remove(&subject);
+    }
     Ok(match (keytype.as_str(), value) {
         ("SCHEMA", value) => {
             let number = version.ok_or("the key has no version")?;
@@ -76,7 +105,13 @@ pub(super) fn records(
         }
         ("CONFIG", None) => vec![Key::Settings(subject.into()).delete()],
         ("CONFIG", Some(value)) => {
-            let ConfigValue { compatibility_level, normalize } = parse(value)?;
+            let ConfigValue { compatibility_level, normalize, others } = parse(value)?;
+            let is_set = |name: &&str| others.get(*name).is_some_and(|value| !value.is_null());
+            let names = Vec::from_iter(OTHER_SETTINGS.into_iter().filter(is_set)).join(", ");
+            if !names.is_empty() {
+                let owner = if subject.is_empty() { "the registry" } else { &subject };
+                note(left_out, subject.clone(), format!("these settings of {owner} are not copied: {names}"));
+            }
             let level = compatibility_level.map_or(Some(v1::Compatibility::Unspecified), |level| {
                 v1::Compatibility::from_str_name(&format!("COMPATIBILITY_{level}"))
             });
@@ -100,6 +135,12 @@ pub(super) fn records(
         // Modes, contexts and the registry's own bookkeeping have no schemas.
         _ => Vec::new(),
     })
+}
+
+fn note(left_out: &mut LeftOut, name: String, sentence: String) {
+    if left_out.len() < MAX_LEFT_OUT {
+        left_out.insert(name, sentence);
+    }
 }
 
 fn stored_schema(value: SchemaValue) -> Result<StoredSchema, String> {

@@ -134,3 +134,21 @@ fn a_level_that_the_source_never_had_stays() {
     assert_eq!(converge(&mut registry, &source), [""; 0]);
     assert_eq!(registry.own_settings("a").compatibility(), v1::Compatibility::Full);
 }
+
+#[test]
+fn other_contexts_and_unknown_settings_are_left_out_and_named() {
+    let (mut registry, mut source) = (Registry::default(), SourceRegistry::default());
+    schema(&mut source, "a", 1, avro(1, "A", false));
+    schema(&mut source, ":.staging:b", 1, avro(1, "B", false));
+    let config = json!({"keytype": "CONFIG", "subject": "c"});
+    apply(&mut source, &config, Some(json!({"alias": "a", "defaultRuleSet": null})));
+    assert_eq!(converge(&mut registry, &source), [""; 0]);
+    assert_eq!(versions(&registry), [("a", 1, 1, false)]);
+    let copied = registry.exported(&("a".into(), 1)).unwrap().schema.unwrap();
+    assert!(copied.text.contains("\"A\""), "{copied:?}");
+
+    let context = "the schemas and settings of the context .staging are not copied";
+    assert_eq!(Vec::from_iter(source.left_out()), [context, "these settings of c are not copied: alias"]);
+    apply(&mut source, &config, None);
+    assert_eq!(Vec::from_iter(source.left_out()), [context]);
+}
