@@ -94,4 +94,6 @@ fn access_rules_and_their_removals_follow_on_request() {
     for (topic, decision) in [("t", "allowed"), ("shop-new", "allowed"), ("salaries", "denied")] {
         await_text(&copy, &["acl", "check", "shop", "read", topic], decision);
     }
+    copy.admin(&["topic", "create", "shop-own"]);
+    await_text(&copy, &["acl", "check", "shop", "read", "shop-own"], "denied");
 }

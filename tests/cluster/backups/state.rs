@@ -234,6 +234,10 @@ fn all_state_returns_from_tiered_storage() {
     let saved = describe_all(&old, "t");
     drop(old);
     let dev = start_tiered(&store);
+    let parts = store.objects("0");
+    parts.iter().for_each(|file| fs::rename(file, file.with_extension("hidden")).unwrap());
+    dev.command("cluster store restore --all").run().refused(&["state is lost", "--allow-missing"]);
+    parts.iter().for_each(|file| fs::rename(file.with_extension("hidden"), file).unwrap());
     dev.ok("cluster store restore --all");
     check_restored(dev, "t", &saved);
 }

@@ -2,21 +2,27 @@
 
 use crate::{CALL_TIME, Cut, OpenTransaction};
 use bytes::Bytes;
-use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use thalweg_cluster_logs::logs::{Isolation, PartitionRef, ReadRequest, ReadSource};
+use std::time::Duration;
+use thalweg_cluster_logs::logs::{
+    Deadlines, Isolation, OffsetQuery, OffsetsRequest, PartitionRef, ReadRequest, ReadSource,
+};
 use thalweg_cluster_logs::{CallFuture, Logs};
 use thalweg_metadata::MetadataImage;
 use thalweg_proto::ApiError;
 use thalweg_types::access::AccessRule;
 use thalweg_types::transaction::Outcome;
-use thalweg_types::{Offset, PartitionId, Timestamp, TopicId};
+use thalweg_types::{ErrorCode, Offset, PartitionId, Timestamp, TopicId};
 use tokio::time::Instant;
 
 /// The size of one read.
 const READ_BYTES: usize = 1 << 20;
+/// The pause between two reads that an open transaction holds back.
+const TRANSACTION_PAUSE: Duration = Duration::from_millis(100);
 
 /// The committed state of this cluster. Each log is read up to the end that it has at that time, so the state is
 /// consistent only with ends of the topics that are looked up afterwards.
@@ -37,24 +43,46 @@ impl<'a> LiveCut<'a> {
         self.read_bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the batches from an offset on, and the next offset unless the log ends there.
-    async fn read_from(
+    /// The end of a shard, with its open transactions.
+    async fn high_watermark(&self, partition: PartitionRef) -> Result<Offset, ApiError> {
+        let request = OffsetsRequest {
+            partitions: vec![partition],
+            query: OffsetQuery::Latest,
+            isolation: Isolation::ReadUncommitted,
+            deadlines: Deadlines::at(Instant::now() + CALL_TIME),
+        };
+        let found = self.logs.offsets(request).await?.pop().transpose()?;
+        Ok(found.and_then(|found| found.offset).unwrap_or_default())
+    }
+
+    /// Returns the batches at the start of `offsets`, and the offsets that are left. Waits for an open transaction,
+    /// because it hides acknowledged records.
+    async fn read_next(
         &self,
         partition: PartitionRef,
-        offset: Option<Offset>,
-    ) -> Result<Option<(Bytes, Option<Offset>)>, ApiError> {
-        let Some(offset) = offset else { return Ok(None) };
-        let request = ReadRequest {
-            isolation: Isolation::ReadCommitted,
-            source: ReadSource::Leader,
-            deadline: Some(Instant::now() + CALL_TIME),
-            ..ReadRequest::one(partition, offset, READ_BYTES)
-        };
-        let Some(read) = self.logs.read(request).await?.take_one()? else { return Ok(None) };
-        self.read_bytes.fetch_add(read.bytes.len(), Ordering::Relaxed);
-        // Compaction can replace any record with a later one, so an end that was noted earlier could leave out both.
-        let next = Some(read.next_offset).filter(|next| *next < read.ends.last_stable_offset);
-        Ok(Some((read.bytes, next)))
+        offsets: Range<Offset>,
+    ) -> Result<Option<(Bytes, Range<Offset>)>, ApiError> {
+        if offsets.is_empty() {
+            return Ok(None);
+        }
+        let until = Instant::now() + CALL_TIME;
+        while Instant::now() < until {
+            let request = ReadRequest {
+                isolation: Isolation::ReadCommitted,
+                source: ReadSource::Leader,
+                deadline: Some(Instant::now() + CALL_TIME),
+                ..ReadRequest::one(partition.clone(), offsets.start, READ_BYTES)
+            };
+            if let Some(read) = self.logs.read(request).await?.take_one()? {
+                self.read_bytes.fetch_add(read.bytes.len(), Ordering::Relaxed);
+                // Compaction can replace any record with a later one, so a fixed end could leave out both.
+                let end = offsets.end.max(read.ends.last_stable_offset);
+                return Ok(Some((read.bytes, read.next_offset..end)));
+            }
+            tokio::time::sleep(TRANSACTION_PAUSE).await;
+        }
+        let message = format!("a transaction stays open in {}-{}", partition.topic, partition.index);
+        Err(ApiError::new(ErrorCode::OffsetNotAvailable, message))
     }
 }
 
@@ -76,8 +104,10 @@ impl Cut for LiveCut<'_> {
     }
 
     fn read<'a>(&'a self, topic: &'a str, shard: PartitionId) -> BoxStream<'a, Result<Bytes, ApiError>> {
-        let read = move |offset| self.read_from(PartitionRef::named(topic, shard), offset);
-        stream::try_unfold(Some(Offset::ZERO), read).boxed()
+        let partition = move || PartitionRef::named(topic, shard);
+        let read_to =
+            move |end| stream::try_unfold(Offset::ZERO..end, move |rest| self.read_next(partition(), rest));
+        stream::once(self.high_watermark(partition())).map_ok(read_to).try_flatten().boxed()
     }
 
     /// The reads have no markers, and no batches of aborted or open transactions.

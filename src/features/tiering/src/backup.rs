@@ -42,7 +42,7 @@ impl Backups {
         tier: &BrokerTier,
         round: &Round,
     ) -> Result<(), ApiError> {
-        // Delayed records can be the output of groups, and any record that of groups and queues. Hence this order.
+        // Progress is read before its output: the offsets of groups, then queues and delayed records, then the ends.
         let taken_at = tiering.local.context.clock.now();
         let offsets = tiering.offsets.begin_export(&round.image, TopicImage::uses_tier).await;
         let exported = if round.may_add_checkpoint() {
@@ -55,8 +55,6 @@ impl Backups {
         snapshot.checkpoint.has_stale_descriptions = !may_replace;
         let checkpoint =
             if round.may_add_checkpoint() { save_checkpoint(tier, &mut snapshot).await } else { Ok(()) };
-        let descriptions = self.save_descriptions(tier, &snapshot, may_replace).await;
-        checkpoint.and(descriptions).map_err(api_error)?;
         let state = match exported {
             Ok(Some(exported)) => self
                 .state
@@ -65,6 +63,8 @@ impl Backups {
                 .map_err(api_error),
             other => other.map(drop),
         };
+        let descriptions = self.save_descriptions(tier, &snapshot, may_replace).await;
+        checkpoint.and(descriptions).map_err(api_error)?;
         snapshot.check().and(state)
     }
 

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::local::partitions::{BrokerTier, Work};
-use thalweg_metadata::{MetadataImage, TopicImage};
+use thalweg_metadata::{MetadataImage, PartitionImage, TopicImage};
 use thalweg_object_store::TierError;
-use thalweg_object_store::checkpoint::{Checkpoint, CheckpointId, Series};
+use thalweg_object_store::checkpoint::{Checkpoint, CheckpointId, PartitionEnd, Series};
 use thalweg_object_store::state::{PartsObject, SavedState, StateFolder};
 use thalweg_proto::ApiError;
 use thalweg_state_transfer::{LiveCut, Parts, StateKind, TopicCopy};
@@ -22,8 +22,10 @@ pub(crate) const DELETING: Work =
     Work { name: "old states", consequence: "old copies of queues and delayed records are not deleted" };
 /// The size at which an object with parts is full.
 const OBJECT_BYTES: usize = 8 << 20;
-/// Exports read at most this much of the internal topics on average. Larger states are saved less often.
+/// Exports should read only this much of the internal topics on average. Larger states are saved less often.
 const READ_BYTES_PER_SECOND: usize = 8 << 20;
+/// The most rounds that are left out for that.
+const MAX_PAUSED_ROUNDS: u32 = 5;
 
 /// The objects of a state, by the SHA-256 of their kind and their parts.
 type ObjectsByHash = BTreeMap<Vec<u8>, PartsObject>;
@@ -59,20 +61,45 @@ impl StateSaver {
         image: &Arc<MetadataImage>,
     ) -> Result<Option<Exported>, ApiError> {
         let Some(offsets_topic) = image.topic(OFFSETS_TOPIC) else { return Ok(None) };
-        let series = Series { offsets_topic: offsets_topic.id, recovered_at: image.recovered_at() };
+        // The states from before a loss may be the only copy of some queues. In another series, they are not deleted.
+        let recovered_at = image.recovered_at().max(image.last_loss_of_offsets());
+        let series = Series { offsets_topic: offsets_topic.id, recovered_at };
         if self.last.as_ref().is_some_and(|(id, _)| id.series != series) {
             *self = StateSaver::default();
         }
         let folder = StateFolder::list(tier.objects(), tier.owner()).await.map_err(api_error)?;
         let id =
             CheckpointId { number: folder.next_number(), series, attempt: rand::random(), is_partial: false };
-        let whole = image.topics().filter(|topic| topic.uses_tier() && !topic.awaits_restored_offsets());
-        let topics = Vec::from_iter(whole.map(|topic| as_itself(topic)));
+        let in_use = image.topics().filter(|topic| topic.uses_tier() && !topic.awaits_restored_offsets());
+        // A restore can bring back a deleted topic too. Of two with the same name, the later one has the filters.
+        let deleted = image.deleted_topics().filter(|deleted| deleted.topic.uses_tier());
+        let deleted = deleted.map(|deleted| as_itself(&deleted.topic));
+        let topics = Vec::from_iter(deleted.chain(in_use.map(|topic| as_itself(topic))));
         let ids = topics.iter().map(|topic| topic.id).collect();
         let mut exported =
             Exported { id, folder, topics: ids, objects: Vec::new(), by_hash: BTreeMap::new() };
 
         let cut = LiveCut::new(&*tiering.logs, Arc::clone(image));
+        let stored = self.store_parts(tiering, tier, &cut, &topics, &mut exported).await;
+        let pause = Duration::from_secs((cut.read_bytes() / READ_BYTES_PER_SECOND) as u64);
+        self.pause = pause.min(tier.long_interval() * MAX_PAUSED_ROUNDS);
+        if stored.is_err() {
+            let new = exported.objects.iter().filter(|object| !exported.folder.has(object));
+            let keys = new.map(|object| object.key(tier.owner())).collect();
+            // If this fails too, they are deleted with the next earlier states.
+            let _ = thalweg_object_store::delete(tier.objects(), keys).await;
+        }
+        stored.map(|()| Some(exported))
+    }
+
+    async fn store_parts(
+        &self,
+        tiering: &Tiering,
+        tier: &BrokerTier,
+        cut: &LiveCut<'_>,
+        topics: &[TopicCopy],
+        exported: &mut Exported,
+    ) -> Result<(), ApiError> {
         // The registry is saved before each upload.
         for kind in StateKind::ALL.into_iter().filter(|kind| *kind != StateKind::Schemas) {
             let (parts, mut receiver) = Parts::channel();
@@ -82,16 +109,15 @@ impl StateSaver {
                     bytes += part.len();
                     next.push(part);
                     if bytes >= OBJECT_BYTES {
-                        self.add_object(tier, &mut exported, kind, std::mem::take(&mut next)).await?;
+                        self.add_object(tier, exported, kind, std::mem::take(&mut next)).await?;
                         bytes = 0;
                     }
                 }
-                self.add_object(tier, &mut exported, kind, next).await
+                self.add_object(tier, exported, kind, next).await
             };
-            try_join(store, tiering.states.of(kind).export(&cut, &topics, parts)).await?;
+            try_join(store, tiering.states.of(kind).export(cut, topics, parts)).await?;
         }
-        self.pause = Duration::from_secs((cut.read_bytes() / READ_BYTES_PER_SECOND) as u64);
-        Ok(Some(exported))
+        Ok(())
     }
 
     async fn add_object(
@@ -150,10 +176,10 @@ impl StateSaver {
     }
 
     async fn delete_earlier(&mut self, tier: &BrokerTier, folder: &StateFolder, image: &MetadataImage) {
-        let has_ends = |(_, state): &&(CheckpointId, SavedState)| {
-            state.checkpoint.uploading().all(|topic| !topic.ends.contains(&None))
-        };
-        let last = self.last.as_ref().filter(has_ends).filter(|(id, _)| Some(*id) != self.oldest);
+        self.awaited.take_if(|(_, state)| !has_reliable_ends(&state.checkpoint, image));
+        let last = self.last.as_ref();
+        let last = last
+            .filter(|(id, state)| Some(*id) != self.oldest && has_reliable_ends(&state.checkpoint, image));
         let is_ready = |(_, state): &&(CheckpointId, SavedState)| is_uploaded(&state.checkpoint, image);
         let Some((id, state)) = last.filter(is_ready).or(self.awaited.as_ref().filter(is_ready)) else {
             self.awaited = self.awaited.take().or_else(|| last.cloned());
@@ -185,14 +211,27 @@ fn as_itself(topic: &TopicImage) -> TopicCopy {
     }
 }
 
-/// Whether the store has the records up to the checkpoint's ends, in all topics that still upload.
+/// Whether the checkpoint has all ends, and no election can have replaced records below them.
+fn has_reliable_ends(checkpoint: &Checkpoint, image: &MetadataImage) -> bool {
+    all_ends(checkpoint, image, |state, end| end.is_uploaded || end.leader_epoch == state.leader_epoch)
+}
+
+/// Whether the store has the records up to the checkpoint's ends.
 fn is_uploaded(checkpoint: &Checkpoint, image: &MetadataImage) -> bool {
+    all_ends(checkpoint, image, |state, end| {
+        end.is_uploaded || state.tier.as_ref().is_some_and(|tier| end.offset <= tier.end)
+    })
+}
+
+/// Whether each partition that still uploads has an end that meets a condition.
+fn all_ends(
+    checkpoint: &Checkpoint,
+    image: &MetadataImage,
+    is_good: impl Fn(&PartitionImage, PartitionEnd) -> bool,
+) -> bool {
     checkpoint.uploading().all(|taken| {
         let uploading = image.topic_by_id(taken.id).filter(|topic| is_uploading(topic));
         let partitions = uploading.into_iter().flat_map(|topic| topic.partitions.iter());
-        partitions.zip(&taken.ends).all(|(state, end)| {
-            let uploaded = state.tier.as_ref().map_or(Offset::ZERO, |tier| tier.end);
-            end.is_some_and(|end| end.is_uploaded || end.offset <= uploaded)
-        })
+        partitions.zip(&taken.ends).all(|(state, end)| end.is_some_and(|end| is_good(state, end)))
     })
 }

@@ -57,6 +57,11 @@ impl StateFolder {
         self.0.iter().rev().find_map(|name| written_for(name)).map_or(0, |id| id.number.saturating_add(1))
     }
 
+    /// Whether it has objects, but no index.
+    pub fn has_only_parts(&self) -> bool {
+        !self.0.is_empty() && self.states().next().is_none()
+    }
+
     /// Whether the folder has this object.
     pub fn has(&self, object: &PartsObject) -> bool {
         self.0.contains(&object.name)
@@ -122,9 +127,14 @@ impl PartsObject {
         Ok(PartsObject { kind: kind.to_owned(), name })
     }
 
+    /// Its key in a cluster's folder.
+    pub fn key(&self, owner: &str) -> Path {
+        key(owner, &self.name)
+    }
+
     /// Reads the parts.
     pub async fn load(&self, store: &dyn ObjectStore, owner: &str) -> Result<Vec<Bytes>, TierError> {
-        get_checked(store, &key(owner, &self.name), decode_parts).await
+        get_checked(store, &self.key(owner), decode_parts).await
     }
 }
 

@@ -1,5 +1,6 @@
 //! [`Store`] and [`Series`]: the requests that read and write restore points.
 
+use crate::retry::retried;
 use crate::{Extent, ObjectId, Point, PointId, PointKey, SavedPartition};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt};
@@ -210,7 +211,9 @@ impl Series {
     /// Reads the batches of an extent, and checks their checksum.
     pub async fn read(&self, extent: &Extent) -> Result<Bytes, ExtentError> {
         let range = objects::Extent { position: extent.position.into(), len: extent.len, crc: extent.crc };
-        let read = range.get(&*self.store.objects, &self.object_path(extent.object)).await;
+        let key = self.object_path(extent.object);
+        // The export of a topic's state begins again after an error, and can need thousands of extents.
+        let read = retried(|| range.get(&*self.store.objects, &key)).await;
         read.map_err(|cause| ExtentError { offsets: extent.offsets(), cause })
     }
 

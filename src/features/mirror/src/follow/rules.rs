@@ -18,13 +18,20 @@ pub async fn copy(link: Link<'_>, view: &View) -> Result<Findings, Problem> {
     let mut findings = Findings::default();
     let mut wanted = BTreeSet::new();
     let copied = copied_topics(link, view);
+    let image = link.image();
+    let own =
+        Vec::from_iter(image.topics().map(|topic| topic.name.as_str()).filter(|name| !copied.contains(name)));
     for acl in acls {
         match acl.rule {
             Ok(rule) => {
-                let limited = limited(&rule, link.spec, &copied);
+                let limited = limited(&rule, link.spec, &copied, &own);
                 if limited.is_empty() && rule.resource_type == ResourceType::Cluster {
                     let why = "the mirror copies only some topics";
                     findings.notes.push(format!("the access rule \"{rule}\" is not copied, because {why}"));
+                } else if !limited.is_empty() && !limited.contains(&rule) {
+                    findings
+                        .notes
+                        .push(format!("the access rule \"{rule}\" applies only to the copied topics"));
                 }
                 wanted.extend(limited);
             }
@@ -38,7 +45,6 @@ pub async fn copy(link: Link<'_>, view: &View) -> Result<Findings, Problem> {
     if !findings.problems.is_empty() {
         wanted.retain(|rule| rule.deny);
     }
-    let image = link.image();
     let Some(mirror) = image.mirrors().get(link.name) else { return Ok(findings) };
     let added = wanted.iter().filter(|rule| !image.access().rules().contains(rule)).map(|rule| (true, rule));
     let removed = mirror.rules.difference(&wanted).map(|rule| (false, rule));
@@ -70,8 +76,9 @@ fn copied_topics<'a>(link: Link<'_>, view: &'a View) -> BTreeSet<&'a str> {
     view.metadata.topics.keys().map(String::as_str).filter(is_copied).collect()
 }
 
-/// The rules that stand for a rule of the source. A mirror of some topics allows nothing on other ones.
-fn limited(rule: &AccessRule, spec: &MirrorSpec, copied: &BTreeSet<&str>) -> Vec<AccessRule> {
+/// The rules that stand for a rule of the source. A mirror of some topics allows nothing on other ones, such
+/// as this cluster's `own`.
+fn limited(rule: &AccessRule, spec: &MirrorSpec, copied: &BTreeSet<&str>, own: &[&str]) -> Vec<AccessRule> {
     let selects_all = spec.topics.is_empty() || spec.topics.iter().any(|pattern| pattern == "*");
     match rule.resource_type {
         ResourceType::Cluster if !rule.deny && !selects_all => return Vec::new(),
@@ -87,10 +94,12 @@ fn limited(rule: &AccessRule, spec: &MirrorSpec, copied: &BTreeSet<&str>) -> Vec
     };
     // A rule for a prefix also covers the topics that are created after the promotion.
     let patterns = spec.topics.iter().filter(|_| spec.excluded_topics.is_empty());
-    let prefixes = patterns.filter_map(|pattern| pattern.strip_suffix('*')).filter(|own| !own.contains('*'));
-    let common = Vec::from_iter(prefixes.filter_map(|own| {
-        if own.starts_with(prefix) { Some(own) } else { prefix.starts_with(own).then_some(prefix) }
+    let prefixes =
+        patterns.filter_map(|pattern| pattern.strip_suffix('*')).filter(|start| !start.contains('*'));
+    let mut common = Vec::from_iter(prefixes.filter_map(|wanted| {
+        if wanted.starts_with(prefix) { Some(wanted) } else { prefix.starts_with(wanted).then_some(prefix) }
     }));
+    common.retain(|one| !own.iter().any(|name| name.starts_with(one)));
     let others = copied
         .iter()
         .filter(|name| name.starts_with(prefix) && !common.iter().any(|one| name.starts_with(one)));

@@ -11,7 +11,7 @@ use thalweg_object_store::offsets_plan::choose_states;
 use thalweg_proto::{ApiError, v1};
 use thalweg_state_transfer::{Mode, protect_copy};
 use thalweg_types::access::{Operation, Resource};
-use thalweg_types::{Timestamp, TopicName};
+use thalweg_types::{ErrorCode, Timestamp, TopicName};
 
 /// The time limit for checking or restoring the schemas.
 const SCHEMAS_TIME: Duration = Duration::from_secs(120);
@@ -48,6 +48,10 @@ impl Restore<'_> {
         let chosen = self.select(&image, &mut plan.not_restored).await?;
         if !self.request.all {
             plan.not_restored.push("the deny rules for groups, queues and other topics".to_owned());
+        }
+        if self.request.skip_denied_groups {
+            let text = "the queues that you may not read, and the filters of such groups, not even with a later restore";
+            plan.not_restored.push(text.to_owned());
         }
         let describe = |candidate| self.describe(&image, candidate);
         plan.topics = self.progress.each("reading descriptions", chosen, describe).await?;
@@ -113,7 +117,7 @@ impl Restore<'_> {
         let before = self.request.offsets_before_ms.map(Timestamp);
         let choice = offsets::Choice { is_newest: self.request.newest_offsets, before };
         let planned = offsets::plan(self.tier, owner, &sources, choice).await.map_err(api_error)?;
-        let states = choose_states(self.tier.objects(), self.tier.reads(), owner, &sources);
+        let states = choose_states(self.tier.objects(), self.tier.reads(), owner, &sources, before);
         let states = states.await.map_err(api_error)?;
         let mut has_groups = false;
         let mut without_state = BTreeSet::new();
@@ -121,9 +125,22 @@ impl Restore<'_> {
             if states.newest.is_none() && topic.stage != Stage::Finished {
                 without_state.insert(topic.source.saved.name.clone());
             }
+            if states.is_damaged && topic.stage == Stage::Planned {
+                let message = format!(
+                    "the newest state of its queues, delayed records and deny rules in {owner}/state is lost or damaged"
+                );
+                if self.request.allow_missing {
+                    topic.warnings.push(message);
+                } else {
+                    topic
+                        .refusals
+                        .push(ApiError::new(ErrorCode::StorageError, message).with_field("allow_missing"));
+                }
+            }
             topic.states = states;
             has_groups |= topic.stage != Stage::Finished && !offsets.groups.is_empty();
             topic.offsets = offsets;
+            topic.warnings.extend(self.warning_of_state(topic));
         }
         if !without_state.is_empty() {
             plan.not_restored.push(format!(

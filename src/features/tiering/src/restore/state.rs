@@ -6,15 +6,18 @@ use crate::api_error;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_object_store::offsets_plan::ChosenStates;
-use thalweg_object_store::state::SavedState;
+use thalweg_object_store::state::{PartsObject, SavedState};
 use thalweg_proto::ApiError;
 use thalweg_state_transfer::{ChosenReaders, Import, Mode, StateKind, TopicCopy};
 use thalweg_types::access::{Operation, Resource};
-use thalweg_types::{ErrorCode, Offset, PartitionId, TopicId};
+use thalweg_types::{ErrorCode, Offset, PartitionId, Timestamp, TopicId};
 
 /// The kinds that a topic gets after its creation. It needs its deny rules and schemas before.
 pub(super) const OF_READERS_AND_WRITERS: [StateKind; 3] =
     [StateKind::Groups, StateKind::Queues, StateKind::DelayedRecords];
+
+/// The kinds that must not be ahead of the restored records.
+const PROGRESS: [StateKind; 2] = [StateKind::Queues, StateKind::DelayedRecords];
 
 impl Restore<'_> {
     /// Imports some kinds of state into the topics whose restore is not finished.
@@ -24,7 +27,10 @@ impl Restore<'_> {
         kinds: &[StateKind],
         mode: Mode,
     ) -> Result<(), ApiError> {
-        let unfinished = topics.iter().filter(|topic| topic.stage != Stage::Finished && !topic.is_own());
+        // The cluster's other deny rules return with all topics, also if each was restored by its name before.
+        let is_for_all = self.request.all && kinds == [StateKind::DenyRules];
+        let is_due = |topic: &&TopicPlan| (is_for_all || topic.stage != Stage::Finished) && !topic.is_own();
+        let unfinished = topics.iter().filter(is_due);
         let readers = Readers { restore: self, topics: unfinished.map(|topic| (topic.id, topic)).collect() };
         for kind in kinds {
             let mut by_state: Vec<(&str, &Arc<SavedState>, Vec<TopicCopy>)> = Vec::new();
@@ -44,15 +50,42 @@ impl Restore<'_> {
         Ok(())
     }
 
+    /// Says so if the topic's state does not fit its records, or the offsets of its groups.
+    pub(super) fn warning_of_state(&self, topic: &TopicPlan) -> Option<String> {
+        let newest =
+            topic.states.newest.as_ref().filter(|_| topic.stage != Stage::Finished && !topic.is_own())?;
+        let has_progress = |object: &PartsObject| PROGRESS.iter().any(|kind| kind.name() == object.kind);
+        let is_older = !self.request.newest_offsets && newest.objects.iter().any(has_progress);
+        let Some(covered) = &topic.states.covered else {
+            let text = "the store lacks records from before each saved state, so its queues run all jobs again, and \
+                delayed records that were delivered, but not uploaded, are lost";
+            return is_older.then(|| text.to_owned());
+        };
+        let seconds_before = |later: Timestamp| later.millis_since(covered.checkpoint.taken_at) / 1_000;
+        let groups_at = topic.offsets.groups.values().filter_map(|group| group.saved_at).max();
+        if let Some(seconds @ 1..) = groups_at.map(seconds_before) {
+            return Some(format!(
+                "its queues and delayed records were saved {seconds} s before the offsets of its groups, which do not \
+                 write their later delayed records again; --offsets-before chooses earlier offsets"
+            ));
+        }
+        (is_older && covered.objects != newest.objects).then(|| {
+            format!(
+                "the store lacks later records, so its queues and delayed records go back by {} s: jobs run again, and \
+                 records that were delayed since then are lost",
+                seconds_before(newest.checkpoint.taken_at)
+            )
+        })
+    }
+
     /// The state from which a topic gets one kind, and how far its offsets are valid there.
     fn source_of<'a>(
         &self,
         topic: &'a TopicPlan,
         kind: StateKind,
     ) -> Option<(&'a Arc<SavedState>, TopicCopy)> {
-        let ChosenStates { newest, covered } = &topic.states;
-        let is_progress = matches!(kind, StateKind::Queues | StateKind::DelayedRecords);
-        let safe = if is_progress && !self.request.newest_offsets { covered } else { newest };
+        let ChosenStates { newest, covered, .. } = &topic.states;
+        let safe = if PROGRESS.contains(&kind) && !self.request.newest_offsets { covered } else { newest };
         // The store may lack the output of any finished job, unless it covers the state.
         let ends = topic
             .manifests
@@ -80,8 +113,7 @@ impl Restore<'_> {
                 if !error.is_loss() {
                     return api_error(error);
                 }
-                let message =
-                    format!("{error}; bring it back, or delete it to use an earlier state of the topics");
+                let message = format!("{error}; bring it back, or delete it and allow missing objects");
                 ApiError::new(ErrorCode::StorageError, message)
             })?;
             for part in parts {

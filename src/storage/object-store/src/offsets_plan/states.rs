@@ -6,6 +6,7 @@ use crate::state::{SavedState, StateFolder};
 use crate::{TierError, TierReader};
 use object_store::ObjectStore;
 use std::sync::Arc;
+use thalweg_types::Timestamp;
 
 /// The most indexes that are read. A store that refuses deletions gets one each minute.
 const MAX_READ_STATES: usize = 2_000;
@@ -15,8 +16,10 @@ const MAX_READ_STATES: usize = 2_000;
 pub struct ChosenStates {
     /// The newest one.
     pub newest: Option<Arc<SavedState>>,
-    /// The newest one whose ends the store has, in all topics.
+    /// The newest one whose ends the store has, in all topics. If possible, it is from before the chosen time.
     pub covered: Option<Arc<SavedState>>,
+    /// Whether a newer state than all readable ones is lost or damaged.
+    pub is_damaged: bool,
 }
 
 /// Returns the states of each source, in the same order. Skips the states that lack an object.
@@ -25,12 +28,16 @@ pub async fn choose_states(
     reader: &TierReader,
     owner: &str,
     sources: &[SourceTopic<'_>],
+    before: Option<Timestamp>,
 ) -> Result<Vec<ChosenStates>, TierError> {
     let folder = StateFolder::list(store, owner).await?;
     let mut coverage = Coverage::new(store, reader, owner, sources);
-    let mut chosen = vec![ChosenStates::default(); sources.len()];
+    let mut chosen =
+        vec![ChosenStates { is_damaged: folder.has_only_parts(), ..Default::default() }; sources.len()];
+    let is_in_time = |state: &Arc<SavedState>| before.is_none_or(|before| state.checkpoint.taken_at < before);
+    let is_final = |states: &ChosenStates| states.covered.as_ref().is_some_and(is_in_time);
     for id in folder.states().take(MAX_READ_STATES) {
-        if chosen.iter().all(|states| states.covered.is_some()) {
+        if chosen.iter().all(is_final) {
             break;
         }
         let state = match SavedState::load(store, owner, id).await {
@@ -42,6 +49,7 @@ pub async fn choose_states(
                     number = id.number,
                     "a saved state cannot be read; an earlier one is used"
                 );
+                chosen.iter_mut().for_each(|states| states.is_damaged |= states.newest.is_none());
                 continue;
             }
         };
@@ -50,8 +58,8 @@ pub async fn choose_states(
         for (source, states) in sources.iter().zip(&mut chosen) {
             if state.topics.contains(&source.id) {
                 states.newest.get_or_insert_with(|| Arc::clone(&state));
-                if is_covered {
-                    states.covered.get_or_insert_with(|| Arc::clone(&state));
+                if is_covered && (states.covered.is_none() || (is_in_time(&state) && !is_final(states))) {
+                    states.covered = Some(Arc::clone(&state));
                 }
             }
         }
