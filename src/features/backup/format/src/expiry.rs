@@ -38,28 +38,36 @@ pub struct Expiry<'a> {
 impl Expiry<'_> {
     /// Deletes the cluster's expired points in all its series, but none of a copy of the cluster. A point that the
     /// store refuses to delete keeps its objects.
-    pub async fn run(&self) -> Result<(), TierError> {
+    pub async fn run(mut self) -> Result<(), TierError> {
         let current_points = self.current.points().await?;
-        let mut result = self.expire(self.current, &current_points, &[], false).await;
+        let mut others = Vec::new();
+        let mut result = Ok(());
         for series in self.current.store.series(Some(&self.current.cluster_id)).await? {
-            if !series.is_same(self.current) {
-                result = result.and(self.expire_earlier(&series, &current_points).await);
+            if series.is_same(self.current) {
+                continue;
             }
+            let Some((last, point)) = series.newest_readable().await? else {
+                let cutoff = self.cutoff(self.retention_ms.max(ABANDONED_AFTER_MS));
+                result = result.and(delete_if_without_points(&series, PointId(cutoff.as_millis())).await);
+                continue;
+            };
+            let is_predecessor = point.is_before_recovery_of(self.image) && last.id < self.current.first;
+            // If a copy of the cluster has continued the series, only the copy's points replace the earlier ones.
+            let mut successors = Vec::new();
+            if is_predecessor || point.is_in_history_of(self.image) {
+                successors.extend(current_points.iter().filter(|key| key.id > last.id));
+            } else {
+                // The copy can need a point from the time that both clusters have in common.
+                self.kept.extend(point.points_of_losses());
+            }
+            others.push((series, successors, is_predecessor));
+        }
+        result = result.and(self.expire(self.current, &current_points, &[], false).await);
+        for (series, successors, is_predecessor) in others {
+            let points = series.points().await?;
+            result = result.and(self.expire(&series, &points, &successors, is_predecessor).await);
         }
         result
-    }
-
-    async fn expire_earlier(&self, series: &Series, current_points: &[PointKey]) -> Result<(), TierError> {
-        let Some((last, point)) = series.newest_readable().await? else {
-            let cutoff = self.cutoff(self.retention_ms.max(ABANDONED_AFTER_MS));
-            return delete_if_without_points(series, PointId(cutoff.as_millis())).await;
-        };
-        let is_predecessor = point.is_before_recovery_of(self.image) && last.id < self.current.first;
-        // If a copy of the cluster has continued the series, only the copy's points replace the earlier ones.
-        let has_ended = is_predecessor || point.is_in_history_of(self.image);
-        let successors =
-            Vec::from_iter(current_points.iter().filter(|key| has_ended && key.id > last.id).copied());
-        self.expire(series, &series.points().await?, &successors, is_predecessor).await
     }
 
     /// `successors` are the later points of another series that continue these.

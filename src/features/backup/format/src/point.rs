@@ -325,6 +325,11 @@ impl Point {
         image.was_recovered() && image.recovered_at() != self.recovered_at
     }
 
+    /// The earlier points that have the records of its losses.
+    pub fn points_of_losses(&self) -> impl Iterator<Item = PointId> {
+        self.losses.iter().flat_map(|loss| [Some(loss.point), loss.partial_point]).flatten()
+    }
+
     /// The topic with this name.
     pub fn topic(&self, name: &str) -> Option<&SavedTopic> {
         let index = self.topics.binary_search_by(|topic| topic.name.as_str().cmp(name)).ok()?;

@@ -280,13 +280,7 @@ async fn expire(backups: &Backups, taken: &Taken) -> bool {
         image: &image,
         now: now.earliest,
         retention_ms: taken.point.retention_ms,
-        kept: taken
-            .point
-            .losses
-            .iter()
-            .flat_map(|loss| [Some(loss.point), loss.partial_point])
-            .flatten()
-            .collect(),
+        kept: taken.point.points_of_losses().collect(),
     };
     match expiry.run().await {
         Ok(()) => true,
