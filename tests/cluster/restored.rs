@@ -233,6 +233,32 @@ fn the_records_of_a_broker_that_returns_after_a_restore_without_it_can_be_read()
     await_records(&cluster, "old", 50);
 }
 
+#[test]
+#[ignore = "slow"]
+fn the_name_of_a_topic_that_was_set_aside_is_free_as_soon_as_the_topic_is_deleted() {
+    let mut cluster = Cluster::start_with(Setup { controllers: 1, brokers: 2, ..Setup::default() });
+    cluster.ok("topic create t --partitions 1 --replication-factor 2");
+    cluster.write("t", "old\n");
+    let id = cluster.describe_cluster()["cluster_id"].as_str().unwrap().to_owned();
+    for broker in cluster.broker_ids() {
+        cluster.broker(broker).stop();
+    }
+    stop_controllers(&mut cluster);
+    fs::remove_dir_all(cluster.controller_dir(1)).unwrap();
+    cluster.controller(1).set_flag("--cluster-id", &id);
+    start_controllers(&mut cluster);
+    for broker in cluster.broker_ids() {
+        cluster.broker(broker).start();
+    }
+    eventually("both brokers report the data", || {
+        (cluster.json("cluster set-aside").as_array()?.len() == 2).then_some(())
+    });
+    cluster.command("topic create t").run().refused(&["set aside"]);
+    cluster.ok("cluster set-aside restore t");
+    cluster.ok("topic delete t");
+    cluster.ok("topic create t");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_topic_that_is_set_aside_is_reported_as_such_and_cannot_be_replaced() {

@@ -50,9 +50,15 @@ impl Admin {
             return self.create_free_topics(caller, request).await;
         }
         let set_aside = self.local.set_aside_topics().await;
+        // The list can be a moment old. Meanwhile a topic may have been restored, and even deleted.
+        let image = self.local.engine.metadata.snapshot();
+        let is_set_aside = |name: &String| {
+            let is_lost = |id| image.topic_by_id(id).is_none() && image.deleted_topic(id).is_none();
+            image.topic(name).is_none() && set_aside.get(name).is_some_and(|topic| is_lost(topic.id))
+        };
         let mut refused = Vec::new();
         for (index, v1::NewTopic { name, .. }) in request.topics.iter().enumerate() {
-            if set_aside.contains_key(name) && self.local.engine.known_topic(name).is_none() {
+            if is_set_aside(name) {
                 let error = ApiError::new(ErrorCode::TopicAlreadyExists, set_aside_advice(name));
                 if request.topics.len() == 1 {
                     return Err(error);

@@ -65,7 +65,10 @@ impl LocalBroker {
             found.elsewhere.retain(|_, listed| now - *listed < REMEMBERED);
             found.is_complete = true;
         }
-        found.elsewhere.retain(|(name, ..), _| self.engine.known_topic(name).is_none());
+        let image = self.engine.metadata.snapshot();
+        found
+            .elsewhere
+            .retain(|(name, id, _), _| image.topic(name).is_none() && image.deleted_topic(*id).is_none());
         // A copy of records that an unclean election has removed has the version 0. It is no topic.
         let here = self.engine.replicas.logs().set_aside().into_iter();
         let here =
