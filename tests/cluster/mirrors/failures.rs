@@ -85,8 +85,10 @@ fn flip_a_bit(site: &mut Site) {
     site.dev.stop();
     let path = site.dev.data_dir().join("logs/t-0/00000000000000000000.log");
     let mut bytes = std::fs::read(&path).unwrap();
+    // A batch can begin in the middle, and no checksum covers the first fields of its header.
     let middle = bytes.len() / 2;
-    bytes[middle] ^= 1;
+    let in_value = bytes[middle..].windows(100).position(|run| run == [b'x'; 100]).unwrap();
+    bytes[middle + in_value] ^= 1;
     std::fs::write(&path, bytes).unwrap();
     site.dev.restart();
 }
