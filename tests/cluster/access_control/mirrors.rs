@@ -97,3 +97,32 @@ fn access_rules_and_their_removals_follow_on_request() {
     copy.admin(&["topic", "create", "shop-own"]);
     await_text(&copy, &["acl", "check", "shop", "read", "shop-own"], "denied");
 }
+
+#[test]
+#[ignore = "slow"]
+fn no_mirror_brings_back_a_permission_that_the_owner_of_a_topic_has_revoked() {
+    let files = Certificates::new();
+    let first = Source::start(&files);
+    let second = Source::start(&files);
+    second.secured.admin(&["topic", "delete", "t", "--purge"]);
+    first.secured.admin(&["topic", "create", "stays", "--partitions", "1"]);
+    first.secured.admin(&["acl", "add", "mirror", "alter-configs", "*"]);
+    first.secured.admin(&["acl", "add", "bob", "read", "t", "stays"]);
+    let follow = |copy: &Source, command: &str, source: &Source, more: &[&str]| {
+        let create = copy.secured.by("admin", &["mirror", command, "m", "--schemas=false", "--acls"]);
+        create.args(more).args(source.flags("SCRAM-SHA-512", "password")).run().ok();
+    };
+    follow(&second, "create", &first, &[]);
+    await_text(&second.secured, &["acl", "check", "bob", "read", "t"], "allowed");
+    second.secured.admin(&["mirror", "promote", "m", "--topic", "t"]);
+    second.secured.admin(&["acl", "remove", "bob", "read", "t"]);
+    first.secured.admin(&["acl", "add", "later", "read", "stays"]);
+    await_text(&second.secured, &["acl", "check", "later", "read", "stays"], "allowed");
+    assert!(
+        second.secured.by("admin", &["acl", "check", "bob", "read", "t"]).run().text().contains("denied")
+    );
+
+    follow(&first, "failback", &second, &["--topic", "t"]);
+    await_text(&first.secured, &["acl", "check", "bob", "read", "t"], "denied");
+    first.secured.admin(&["acl", "check", "bob", "read", "stays"]);
+}

@@ -131,3 +131,36 @@ fn the_offsets_grow_old_while_the_source_cannot_tell_them() {
         (copy.json("mirror describe m")["offsets_age_ms"].as_i64() > Some(12_000)).then_some(())
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_job_that_was_retried_at_the_standby_runs_after_the_switch_back() {
+    let reject = |site: &Site| {
+        site.command("queue work q t -n 1 --reject-status 1").args(["--", "false"]).run().ok();
+    };
+    let await_start = |site: &Site, offset: i64| {
+        await_text(site, "queue describe q -o json", &format!(r#""start_offset":{offset}"#));
+    };
+    let first = Site::with_topic(&[]);
+    first.ok("topic create failed --partitions 1");
+    first.ok("queue configure q --topic t --dead-letter-topic failed");
+    first.write("t", "done\n");
+    first.ok("queue work q t --until-end");
+    let second = first.mirrored();
+    await_start(&second, 1);
+    second.ok("mirror pause m");
+    first.write("t", "divergent\n");
+    second.ok("mirror promote m --force");
+    await_text(&first, "topic describe failed", "mirror.replaced.by");
+    // Its dead letter cannot be written, which must not block the failback.
+    reject(&first);
+
+    second.write("t", "retried\n");
+    reject(&second);
+    first.ok(&format!("mirror failback back --from {}", second.kafka));
+    await_copy(&second, &first, "t");
+    await_start(&first, 2);
+    second.ok("queue retry q");
+    first.ok("mirror promote back");
+    assert_eq!(first.ok("queue work q t --until-end"), "retried\n");
+}

@@ -113,3 +113,22 @@ fn a_mirror_that_cannot_work_is_not_created() {
         .refused(&["its own delete.retention.ms"]);
     assert_eq!(site.ok("mirror list"), "no mirrors\n");
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_promoted_topic_keeps_its_own_schemas_and_outlives_its_abandoned_mirror() {
+    let source = Site::with_topic(&[]);
+    source.ok("topic create stays --partitions 1");
+    register(&source, "t-value", r#""int""#);
+    let copy = source.mirrored();
+    await_copy(&source, &copy, "stays");
+    copy.ok("mirror promote m --topic t");
+    copy.ok("schema delete t-value");
+    register(&source, "stays-value", r#""string""#);
+    assert!(!await_text(&copy, "schema list", "stays-value").contains("t-value"));
+
+    assert_eq!(copy.json("mirror abandon m")["deleted_topics"], serde_json::json!(["stays"]));
+    assert_eq!(copy.ok("mirror list"), "no mirrors\n");
+    copy.command("topic describe stays").run().refused(&["does not exist"]);
+    copy.write("t", "record\n");
+}

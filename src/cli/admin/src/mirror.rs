@@ -53,6 +53,7 @@ pub async fn run(global: &Global, args: MirrorArgs) -> Result<(), CliError> {
             admin.delete_mirror(&args.name, args.force).await.map_err(call_error)?;
             print_done(global, &args.name, "deleted")
         }
+        MirrorCommand::Abandon(args) => abandon(global, admin, args.name).await,
     }
 }
 
@@ -118,6 +119,26 @@ async fn set_paused(global: &Global, admin: &Admin, name: String, is_paused: boo
     let request = proto::AlterMirrorRequest { name, paused: Some(is_paused), ..Default::default() };
     admin.alter_mirror(&request).await.map_err(call_error)?;
     print_done(global, &request.name, if is_paused { "paused" } else { "resumed" })
+}
+
+async fn abandon(global: &Global, admin: &Admin, name: String) -> Result<(), CliError> {
+    // A running mirror would create the topics again.
+    let pause = proto::AlterMirrorRequest { name, paused: Some(true), ..Default::default() };
+    admin.alter_mirror(&pause).await.map_err(call_error)?;
+    let mut copies = describe(admin, &pause.name).await?.topics;
+    copies.retain(|topic| topic.state() != proto::MirrorState::Promoted);
+    for topic in &copies {
+        admin.delete_topic(&topic.name).await.map_err(call_error)?;
+    }
+    admin.delete_mirror(&pause.name, false).await.map_err(call_error)?;
+    let deleted = Vec::from_iter(copies.into_iter().map(|topic| topic.name));
+    match global.output {
+        OutputFormat::Json => print_json(&json!({"mirror": pause.name, "deleted_topics": deleted})),
+        OutputFormat::Text if deleted.is_empty() => print_done(global, &pause.name, "deleted"),
+        OutputFormat::Text => {
+            print_line(&format!("mirror {} is deleted, with its topics: {}", pause.name, deleted.join(", ")))
+        }
+    }
 }
 
 async fn promote(global: &Global, admin: &Admin, args: PromoteArgs) -> Result<(), CliError> {

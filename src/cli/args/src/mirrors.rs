@@ -41,6 +41,8 @@ pub enum MirrorCommand {
     Recopy(RecopyArgs),
     /// Delete a promoted mirror and its credentials. Its topics stay
     Delete(DeleteArgs),
+    /// Give up a mirror: delete the topics that it still copies, and then the mirror. Promoted topics stay
+    Abandon(NameArgs),
 }
 
 #[derive(Debug, Args)]

@@ -24,14 +24,20 @@ impl OffsetImporter {
         queue: &GroupOffsets,
         stage: MirroredOffsets,
     ) -> Result<(), ApiError> {
+        let image = self.local.context.metadata.snapshot();
         let mut reached = BTreeMap::new();
         for own in self.queue_partitions(&queue.id).await? {
             let has_worked = own.accepted_total.unwrap_or(0) > 0 || own.dead_total > 0;
-            if has_worked && let Some(start) = own.start_offset {
+            // A former primary has worked before its failback. Its successor may since have retried or reset jobs.
+            let origin = image.topic(&own.topic).and_then(|topic| topic.unpromoted_mirror());
+            let was_primary = origin.is_some_and(|origin| origin.fork.is_some());
+            if has_worked
+                && !was_primary
+                && let Some(start) = own.start_offset
+            {
                 reached.insert((own.topic, own.partition), start);
             }
         }
-        let image = self.local.context.metadata.snapshot();
         let mut due = Vec::new();
         let mut is_ahead = false;
         for v1::OffsetToCommit { topic, partition, offset, .. } in queue.offsets.iter().cloned() {

@@ -226,6 +226,15 @@ pub struct AccessRule {
 }
 
 impl AccessRule {
+    /// Whether the rule is about this resource.
+    pub fn selects(&self, resource: Resource<'_>) -> bool {
+        self.resource_type == resource.kind
+            && match self.pattern_type {
+                PatternType::Literal => self.name == "*" || self.name == resource.name,
+                PatternType::Prefixed => resource.name.starts_with(&self.name),
+            }
+    }
+
     /// Why the rule can never apply, if so.
     pub fn mistake(&self) -> Option<String> {
         let is_cluster = self.resource_type == ResourceType::Cluster;

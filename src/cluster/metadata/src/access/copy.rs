@@ -41,8 +41,7 @@ impl Authorizer<'_> {
         // Subjects keep their names.
         let mut for_subjects = Vec::new();
         for subject in [format!("{original}-key"), format!("{original}-value")] {
-            let denials =
-                saved.iter().filter(|rule| rule.deny && selects_name(rule, Resource::subject(&subject)));
+            let denials = saved.iter().filter(|rule| rule.deny && rule.selects(Resource::subject(&subject)));
             let literal = |rule: &AccessRule| AccessRule {
                 pattern_type: PatternType::Literal,
                 name: subject.clone(),
@@ -67,13 +66,5 @@ impl Authorizer<'_> {
 }
 
 fn selects(rule: &AccessRule, topic: &str) -> bool {
-    selects_name(rule, Resource::topic(topic))
-}
-
-fn selects_name(rule: &AccessRule, resource: Resource<'_>) -> bool {
-    rule.resource_type == resource.kind
-        && match rule.pattern_type {
-            PatternType::Literal => rule.name == "*" || rule.name == resource.name,
-            PatternType::Prefixed => resource.name.starts_with(&rule.name),
-        }
+    rule.selects(Resource::topic(topic))
 }

@@ -1,13 +1,18 @@
 //! Follows the source's access rules.
 
 use super::Link;
+use crate::CHANGE_TIME;
 use crate::problem::{Findings, Problem};
 use crate::source::View;
 use crate::spec::wants_topic;
 use std::collections::BTreeSet;
 use thalweg_kafka::source::{self as wire, Code};
-use thalweg_metadata::mirror::{MirrorChange, MirrorSpec};
-use thalweg_types::access::{AccessRule, MAX_ACCESS_CHANGES, PatternType, ResourceType};
+use thalweg_metadata::mirror::{Mirror, MirrorChange, MirrorSpec};
+use thalweg_types::access::{
+    AccessChange, AccessRule, MAX_ACCESS_CHANGES, PatternType, Resource, ResourceType,
+};
+use thalweg_types::internal_topics::is_reserved;
+use tokio::time::Instant;
 
 /// Adds the source's rules, and removes those that the mirror has added and the source no longer has.
 pub async fn copy(link: Link<'_>, view: &View) -> Result<Findings, Problem> {
@@ -46,10 +51,14 @@ pub async fn copy(link: Link<'_>, view: &View) -> Result<Findings, Problem> {
         wanted.retain(|rule| rule.deny);
     }
     let Some(mirror) = image.mirrors().get(link.name) else { return Ok(findings) };
+    if link.spec.is_failback && findings.problems.is_empty() {
+        remove_revoked(link, &wanted, &copied, &own).await?;
+    }
     let added = wanted.iter().filter(|rule| !image.access().rules().contains(rule)).map(|rule| (true, rule));
     let removed = mirror.rules.difference(&wanted).map(|rule| (false, rule));
     // Changes that take rights away come first.
     let mut changes = Vec::from_iter(added.chain(removed));
+    changes.retain(|(_, rule)| !is_of_promoted_topic(rule, mirror));
     changes.sort_by_key(|(is_added, rule)| *is_added != rule.deny);
     for some in changes.chunks(MAX_ACCESS_CHANGES) {
         let rules = |adds| {
@@ -60,6 +69,43 @@ pub async fn copy(link: Link<'_>, view: &View) -> Result<Findings, Problem> {
             .await?;
     }
     Ok(findings)
+}
+
+/// Whether a rule belongs to a topic that this cluster owns now.
+fn is_of_promoted_topic(rule: &AccessRule, mirror: &Mirror) -> bool {
+    (rule.resource_type, rule.pattern_type) == (ResourceType::Topic, PatternType::Literal)
+        && mirror.promoted.contains(rule.name.as_str())
+}
+
+/// Takes from the users of a former primary the permissions on the copied topics that they lack at its successor.
+/// The mirror has not added these rules, because they are from before the switch.
+async fn remove_revoked(
+    link: Link<'_>,
+    wanted: &BTreeSet<AccessRule>,
+    copied: &BTreeSet<&str>,
+    own: &[&str],
+) -> Result<(), Problem> {
+    let image = link.image();
+    let Some(mirror) = image.mirrors().get(link.name) else { return Ok(()) };
+    let is_revoked = |rule: &AccessRule| {
+        let selects = |topic: &&str| rule.selects(Resource::topic(topic));
+        !rule.deny
+            && copied.iter().any(selects)
+            && !own.iter().any(|topic| selects(topic) && !is_reserved(topic))
+            && !mirror.promoted.iter().any(|topic| selects(&topic.as_str()))
+            && !wanted.contains(rule)
+            && !mirror.rules.contains(rule)
+    };
+    let revoked = Vec::from_iter(image.access().rules().iter().filter(is_revoked));
+    for some in revoked.chunks(MAX_ACCESS_CHANGES) {
+        let changes = some.iter().cloned().map(AccessChange::RemoveRule).collect();
+        let version = link.mirrors.local.controller.change_access(changes, CHANGE_TIME).await?;
+        link.mirrors.local.wait_applied(version.get(), Instant::now() + CHANGE_TIME).await?;
+        for rule in some {
+            tracing::info!(mirror = link.name, %rule, "a failback has removed a rule that its source lacks");
+        }
+    }
+    Ok(())
 }
 
 /// The names of the source's topics that the mirror copies, or has promoted. A local topic can have taken a name.
@@ -93,9 +139,9 @@ fn limited(rule: &AccessRule, spec: &MirrorSpec, copied: &BTreeSet<&str>, own: &
         PatternType::Prefixed => &rule.name,
     };
     // A rule for a prefix also covers the topics that are created after the promotion.
-    let patterns = spec.topics.iter().filter(|_| spec.excluded_topics.is_empty());
+    let patterns: &[String] = if spec.excluded_topics.is_empty() { &spec.topics } else { &[] };
     let prefixes =
-        patterns.filter_map(|pattern| pattern.strip_suffix('*')).filter(|start| !start.contains('*'));
+        patterns.iter().filter_map(|pattern| pattern.strip_suffix('*')).filter(|start| !start.contains('*'));
     let mut common = Vec::from_iter(prefixes.filter_map(|wanted| {
         if wanted.starts_with(prefix) { Some(wanted) } else { prefix.starts_with(wanted).then_some(prefix) }
     }));

@@ -58,8 +58,11 @@ impl Reader {
         let is_current =
             |(end, at, _): &(Offset, Instant, _)| *end == self.next && at.elapsed() < REPEAT_INTERVAL;
         if !self.registry.is_empty() && !self.copied.as_ref().is_some_and(is_current) {
-            let problems =
-                link.mirrors.destination.copy_schemas(&own_caller(), self.registry.clone()).await?;
+            let mut registry = self.registry.clone();
+            if let Some(mirror) = link.image().mirrors().get(link.name) {
+                mirror.promoted.iter().for_each(|topic| registry.release_topic(topic.as_str()));
+            }
+            let problems = link.mirrors.destination.copy_schemas(&own_caller(), registry).await?;
             self.copied = Some((self.next, Instant::now(), problems));
         }
         let problems = self.copied.iter().flat_map(|(.., problems)| problems).chain(&self.unreadable);

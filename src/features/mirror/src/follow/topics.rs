@@ -253,7 +253,9 @@ impl SourceSettings {
             settings.0.insert(format!("{part}.subject.name.strategy"), strategy.to_owned());
         }
         // The old limit has no effect in Thalweg.
-        if let Some(limit) = settings.0.remove(OLD_TIMESTAMP_LIMIT).filter(|_| !settings.can_fence()) {
+        if let Some(limit) = settings.0.remove(OLD_TIMESTAMP_LIMIT)
+            && !settings.can_fence()
+        {
             for key in ["message.timestamp.before.max.ms", "message.timestamp.after.max.ms"] {
                 if settings.0.get(key).is_none_or(|own| own.parse() == Ok(i64::MAX)) {
                     settings.0.insert(key.to_owned(), limit.clone());

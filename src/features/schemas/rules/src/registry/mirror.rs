@@ -30,6 +30,8 @@ pub struct SourceRegistry {
     /// The subjects that have or had settings. The empty name stands for the registry.
     configured: imbl::OrdSet<Arc<str>>,
     left_out: confluent::LeftOut,
+    /// The subjects that this cluster owns now.
+    released: imbl::OrdSet<Arc<str>>,
 }
 
 impl SourceRegistry {
@@ -71,6 +73,11 @@ impl SourceRegistry {
         Ok(())
     }
 
+    /// Leaves the subjects of a promoted topic out of the copy.
+    pub fn release_topic(&mut self, topic: &str) {
+        self.released.extend([format!("{topic}-key"), format!("{topic}-value")].map(Arc::<str>::from));
+    }
+
     /// The contexts and settings of the source that Thalweg does not have, one sentence each.
     pub fn left_out(&self) -> impl Iterator<Item = &str> {
         self.left_out.values().map(String::as_str)
@@ -90,6 +97,7 @@ impl Registry {
         let mut problems = Vec::new();
         // A schema has a higher id than those that it references, so it is removed before them.
         let mut removed = Vec::from_iter(source.removed.iter());
+        removed.retain(|((subject, _), _)| !source.released.contains(subject));
         removed.sort_by_key(|(_, id)| std::cmp::Reverse(*id));
         for (key, id) in removed {
             let has =
@@ -105,6 +113,7 @@ impl Registry {
         let mut waiting = Vec::from_iter(source.state.by_id.iter().filter_map(|(_, key)| {
             source.state.exported(key).filter(|version| !draft.state.agrees(key, &source.state, version))
         }));
+        waiting.retain(|version| !source.released.contains(version.subject.as_str()));
         // After an import at the source, a schema can have a lower id than one that it references.
         let failures = loop {
             let before = waiting.len();
@@ -122,7 +131,7 @@ impl Registry {
         };
         problems.extend(failures);
 
-        for subject in &source.configured {
+        for subject in source.configured.iter().filter(|subject| !source.released.contains(*subject)) {
             if let Err(error) = replace_settings(&mut draft, subject, source.state.own_settings(subject)) {
                 problems.push(format!("the settings of subject {subject:?}: {}", error.message));
             }
