@@ -2262,7 +2262,7 @@ pub struct ScanRequest {
     /// The id of the queue's pass through the partition. Each reset begins a new pass.
     #[prost(uint64, tag = "16")]
     pub pass_id: u64,
-    /// The pass has the records from this offset on. Their copies from other passes are left out.
+    /// The pass has the records from this offset on. The filter also applies to their copies from other passes.
     #[prost(int64, tag = "17")]
     pub pass_start: i64,
     /// Where to begin.
@@ -2315,22 +2315,25 @@ pub struct ScanResponse {
     /// Their estimated size in the log, in bytes.
     #[prost(uint64, tag = "14")]
     pub skipped_bytes: u64,
-    /// The copies from other passes that are left out, because this pass runs their originals.
-    #[prost(int64, repeated, tag = "15")]
-    pub replayed_offsets: ::prost::alloc::vec::Vec<i64>,
-    /// The copies among `records` whose dead records lie before the pass, in order.
-    #[prost(message, repeated, tag = "16")]
-    pub inherited_copies: ::prost::alloc::vec::Vec<InheritedCopy>,
+    /// The copies that name their pass, in order. `records` has them, unless the filter has skipped them.
+    #[prost(message, repeated, tag = "15")]
+    pub copies: ::prost::alloc::vec::Vec<JobCopy>,
 }
-/// A copy of a job that has died before the offset at which the queue's pass begins.
+/// A record that a redrive has written in place of a dead one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct InheritedCopy {
+pub struct JobCopy {
     /// The offset of the copy.
     #[prost(int64, tag = "1")]
     pub offset: i64,
-    /// The offset of the job's first record. All copies of a job have the same.
+    /// The offset of the dead record.
     #[prost(int64, tag = "2")]
+    pub record_offset: i64,
+    /// The offset of the job's first record. All copies of a job have the same.
+    #[prost(int64, tag = "3")]
     pub first_offset: i64,
+    /// The id of the queue's pass at the redrive.
+    #[prost(uint64, tag = "4")]
+    pub pass_id: u64,
 }
 /// The offsets of a stored batch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2472,6 +2475,12 @@ pub struct ImportQueue {
     /// Only checks that the queue can take the state. The topics need not exist.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
+    /// The output of its finished jobs may be missing. It only tells where the queue begins, unless that has state.
+    #[prost(bool, tag = "5")]
+    pub is_ahead: bool,
+    /// All saved state is imported, and a queue that has got none applies its start position. There are no records.
+    #[prost(bool, tag = "6")]
+    pub is_end: bool,
 }
 /// A record of a queue in __consumer_offsets.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

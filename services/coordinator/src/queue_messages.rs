@@ -4,7 +4,7 @@ use std::time::Duration;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::scan_request::From as ScanStart;
 use thalweg_proto::v1;
-use thalweg_queue_rules::{DeadRange, InheritedCopy, ScanFrom, ScanOrder, ScanResult, Scanned};
+use thalweg_queue_rules::{DeadRange, JobCopy, ScanFrom, ScanOrder, ScanResult, Scanned};
 use thalweg_types::Timestamp;
 
 /// The beginning of the reason why an order has failed, if the leader's error is `STORAGE_ERROR`.
@@ -46,8 +46,12 @@ pub fn scan_result(response: internal::ScanResponse) -> ScanResult {
         timestamp: Timestamp(one.timestamp_ms),
         record_bytes: one.record_bytes,
     };
-    let inherited =
-        |one: &internal::InheritedCopy| InheritedCopy { offset: one.offset, first: one.first_offset };
+    let copy = |one: &internal::JobCopy| JobCopy {
+        offset: one.offset,
+        record: one.record_offset,
+        first: one.first_offset,
+        pass_id: one.pass_id,
+    };
     ScanResult {
         records: response.records.into_iter().map(scanned).collect(),
         next: response.next_offset,
@@ -56,8 +60,7 @@ pub fn scan_result(response: internal::ScanResponse) -> ScanResult {
         is_at_end: response.is_at_end,
         lost_records: response.lost_records,
         replaced: response.replaced_offsets,
-        replayed: response.replayed_offsets,
-        inherited: response.inherited_copies.iter().map(inherited).collect(),
+        copies: response.copies.iter().map(copy).collect(),
         batches: response.batches.iter().map(|batch| batch.offset..batch.end_offset).collect(),
         skipped: response.skipped_records,
         skipped_bytes: response.skipped_bytes,

@@ -51,14 +51,20 @@ fn erased_records_leave_with_the_points_from_before_their_erasure() {
 
 #[test]
 #[ignore = "slow"]
-fn the_delayed_records_of_a_topic_are_saved_only_while_it_is_not_excluded() {
+fn the_delayed_records_and_dead_jobs_of_a_topic_are_saved_only_while_it_is_not_excluded() {
     let store = Store::folder();
     let dev = start(&store);
     dev.ok("topic create t --partitions 1 -c backup.enable=false");
     dev.write("t --delay 1h", "reminder\n");
+    dev.write("t", "job\n");
+    let handler = ["--", "sh", "-c", "echo secret >&2; exit 65"];
+    dev.command("queue work q t -n 1").args(handler).run().ok();
+    assert!(dev.ok("queue dead q").contains("secret"));
     take_point(&dev);
-    assert!(!has(&store, "reminder"));
+    assert!(!has(&store, "reminder") && !has(&store, "secret"));
     dev.ok("topic alter t -c backup.enable=true");
     take_point(&dev);
-    assert!(replace(&store, dev).ok("delayed list t").contains("reminder"));
+    let restored = replace(&store, dev);
+    assert!(restored.ok("delayed list t").contains("reminder"));
+    assert!(restored.ok("queue dead q").contains("secret"));
 }

@@ -2,6 +2,7 @@
 
 use super::{numbers, objects, read, start, start_cluster, start_with, take_point, variables};
 use crate::harness::{Cluster, Commands, Dev, Store, copy_folder, eventually};
+use thalweg_types::batch::BatchIter;
 
 fn point_ids(server: &impl Commands) -> Vec<serde_json::Value> {
     server.json("backup list").as_array().unwrap().iter().map(|point| point["id"].clone()).collect()
@@ -165,6 +166,74 @@ fn the_last_point_before_a_lost_disk_stays_until_the_loss_is_accepted() {
     eventually("the point expires", || (!point_ids(&cluster).contains(&good)).then_some(()));
     cluster.ok("backup restore t=after");
     assert_eq!(read(&cluster, "after"), numbers(100..120));
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_last_point_of_a_set_aside_topic_stays_until_the_topic_returns() {
+    let store = Store::folder();
+    let mut dev = start_with(&store, &[("THALWEG_BACKUP_RETENTION", "1ms")]);
+    dev.ok("topic create known --partitions 1");
+    dev.stop();
+    let controller = tempfile::tempdir().unwrap();
+    copy_folder(&dev.data_dir().join("controller"), controller.path());
+    dev.restart();
+    dev.ok("topic create t --partitions 1");
+    dev.write("t", "read\nunread\n");
+    dev.write("t --delay 1h --delay-id later", "delayed\n");
+    dev.ok("group reset-offsets g --topic t --to-offset 1 --execute");
+    let good = take_point(&dev)["point"]["id"].clone();
+    dev.stop();
+    copy_folder(controller.path(), &dev.data_dir().join("controller"));
+    dev.restart();
+
+    for _ in 0..3 {
+        eventually("a point is complete", || (dev.command("backup create").run().code == 0).then_some(()));
+    }
+    assert!(point_ids(&dev).contains(&good));
+    assert!(dev.command("cluster health").run().text().contains("t-0 has lost the offsets 0 to"));
+    let newest = take_point(&dev)["point"]["id"].clone();
+    let plan = start(&store).command(&format!("backup restore --point {newest} --dry-run")).run().ok();
+    assert!(plan.stderr.contains(&format!("which point {good} has")), "{}", plan.stderr);
+
+    dev.ok("cluster set-aside restore t --as old");
+    eventually("the point expires", || {
+        dev.command("backup create").run();
+        (!point_ids(&dev).contains(&good)).then_some(())
+    });
+    dev.ok("delayed reschedule t later --delay 0s");
+    assert_eq!(dev.ok("consume old --group g -n 2"), "unread\ndelayed\n");
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_last_point_with_dropped_records_stays() {
+    let store = Store::folder();
+    let mut dev = start_with(&store, &[("THALWEG_BACKUP_RETENTION", "1ms")]);
+    dev.ok("topic create t --partitions 1");
+    dev.write("t", "first\n");
+    // The next point finds that the last saved batch has changed, and uploads the whole log.
+    dev.write("t", "damaged\n");
+    take_point(&dev);
+    dev.write("t", "third\n");
+    dev.stop();
+    let path = dev.data_dir().join("logs/t-0/00000000000000000000.log");
+    let mut bytes = std::fs::read(&path).unwrap();
+    let end: usize = BatchIter::new(&bytes).take(2).map(|batch| batch.unwrap().bytes.len()).sum();
+    bytes[end - 2] ^= 1;
+    std::fs::write(&path, bytes).unwrap();
+    dev.set_variable("THALWEG_DROP_DAMAGED_RECORDS", "t");
+    dev.restart();
+    eventually("the record is dropped", || {
+        (dev.command("consume t --from-beginning --until-end").run().text() == "first\nthird\n").then_some(())
+    });
+
+    let loss = take_point(&dev)["point"]["losses"][0].take();
+    assert_eq!([&loss["first_offset"], &loss["next_offset"]], [1, 2]);
+    assert_eq!(take_point(&dev)["point"]["loss_count"], 1);
+    dev.ok(&format!("backup restore t=before --point {}", loss["point"]));
+    assert_eq!(read(&dev, "before"), "first\ndamaged\n");
+    assert_eq!(dev.json("backup create --accept-losses")["point"]["loss_count"], 0);
 }
 
 #[test]

@@ -160,10 +160,21 @@ fn all_state_returns_with_the_whole_cluster() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn all_state_returns_with_a_cluster_that_keeps_its_access_data() {
+    check(|_, store| {
+        let dev = start(store);
+        dev.ok("backup restore --without-access");
+        (dev, "t")
+    });
+}
+
+#[test]
 fn all_state_returns_with_a_purged_topic() {
     check(|dev, _| {
         go_on(&dev);
         dev.ok("topic delete t --purge");
+        dev.ok("acl remove analyst read t --deny");
         dev.ok("backup restore t");
         (dev, "t")
     });
@@ -215,6 +226,10 @@ fn await_saved(dev: &Dev, store: &Store, lag: &str, wanted: impl Fn(&str) -> boo
     for topic in ["t", "failed"] {
         dev.ok(&format!("topic alter {topic} -c remote.storage.enable=true -c remote.max.lag.ms={lag}"));
     }
+    await_state(store, wanted);
+}
+
+fn await_state(store: &Store, wanted: impl Fn(&str) -> bool) {
     eventually("the state is saved", || {
         let folder = store.objects("0").first()?.parent()?.to_owned();
         let names = fs::read_dir(folder).ok()?.flatten().map(|entry| entry.path());
@@ -230,6 +245,7 @@ fn all_state_returns_from_tiered_storage() {
     let store = Store::folder();
     let old = start_tiered(&store);
     build(&old);
+    old.ok("queue configure unused --filter header.kind=other");
     await_saved(&old, &store, "100", |index| !index.contains(r#""is_uploaded":false"#));
     let saved = describe_all(&old, "t");
     drop(old);
@@ -239,6 +255,7 @@ fn all_state_returns_from_tiered_storage() {
     dev.command("cluster store restore --all").run().refused(&["state is lost", "--allow-missing"]);
     parts.iter().for_each(|file| fs::rename(file.with_extension("hidden"), file).unwrap());
     dev.ok("cluster store restore --all");
+    assert!(dev.ok("queue describe unused").contains("header.kind=other"));
     check_restored(dev, "t", &saved);
 }
 
@@ -257,6 +274,8 @@ fn a_queue_repeats_the_jobs_whose_output_tiered_storage_may_lack() {
     old.write("failed", "the output of the second job\n");
     assert_eq!(work(&old, "t", 1), "second\n");
     old.ok("acl add analyst read group:q --deny");
+    old.ok("queue configure young --topic t --filter value=note");
+    assert_eq!(old.ok("queue work young t -n 1"), "note\n");
     // The export of the first state with a new topic may have begun earlier, but not that of the next one.
     for topic in ["new", "newer"] {
         old.ok(&format!("topic create {topic} --partitions 1 -c remote.storage.enable=true"));
@@ -267,5 +286,27 @@ fn a_queue_repeats_the_jobs_whose_output_tiered_storage_may_lack() {
     let dev = start_tiered(&store);
     dev.ok("cluster store restore --all");
     assert_eq!(dev.ok("queue work q t --until-end"), "second\n");
+    assert_eq!(dev.ok("queue work young t --until-end"), "note\n");
     assert!(dev.ok("acl list").contains("deny user:analyst"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_deleted_topic_returns_from_tiered_storage_with_the_progress_of_its_queue() {
+    let store = Store::folder();
+    let old = start_tiered(&store);
+    old.ok("topic create t failed --partitions 1");
+    old.write("t", "first\nsecond\n");
+    assert_eq!(work(&old, "t", 1), "first\n");
+    await_saved(&old, &store, "100", |index| !index.contains(r#""is_uploaded":false"#));
+    old.ok("topic delete t");
+    for topic in ["new", "newer"] {
+        old.ok(&format!("topic create {topic} --partitions 1 -c remote.storage.enable=true"));
+        await_state(&store, |index| index.contains(&format!(r#""name":"{topic}""#)));
+    }
+    drop(old);
+
+    let dev = start_tiered(&store);
+    dev.ok("cluster store restore t");
+    assert_eq!(dev.ok("queue work q t --until-end"), "second\n");
 }

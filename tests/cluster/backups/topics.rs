@@ -210,3 +210,20 @@ fn a_redrive_sends_only_the_dead_jobs_that_the_restored_topic_has() {
     dev.ok("queue retry q --from-dead-letter-topic --include-unknown");
     assert_eq!(dev.ok("queue work q jobs --until-end"), "late\n");
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_queue_that_is_younger_than_the_point_begins_at_its_start_position() {
+    let store = Store::folder();
+    let dev = start(&store);
+    dev.ok("topic create t --partitions 1");
+    dev.write("t", "history\n");
+    take_point(&dev);
+    dev.ok("queue configure new --topic t --start latest");
+    dev.ok("queue configure all --topic t --start earliest");
+    dev.ok("topic delete t --purge");
+    dev.ok("backup restore t");
+    dev.write("t", "job\n");
+    assert_eq!(dev.ok("queue work new t --until-end -j 1"), "job\n");
+    assert_eq!(dev.ok("queue work all t --until-end -j 1"), "history\njob\n");
+}

@@ -126,6 +126,7 @@ fn a_reset_past_the_original_runs_one_copy_of_the_job_and_leaves_it_no_dead_reco
     for steps in [
         "reject redrive 0 reject redrive 1",
         "reject redrive 0 reject 1",
+        "reject redrive reject 0 scan 2 redrive",
         "reject redrive reject redrive 1 reject redrive 2",
         "reject redrive reject redrive 0 reject redrive 2",
         "reject redrive reject redrive reject redrive 1 reject 3",
@@ -144,6 +145,9 @@ fn a_reset_past_the_original_runs_one_copy_of_the_job_and_leaves_it_no_dead_reco
                         (dev.json("queue describe q")["partitions"][0]["uncopied"] == 0).then_some(())
                     });
                 }
+                "scan" => eventually("the queue has left out the copy", || {
+                    (dev.json("queue describe q")["partitions"][0]["waiting"] == 1).then_some(())
+                }),
                 "redrive" => _ = dev.ok("queue retry q --from-dead-letter-topic"),
                 offset => _ = dev.ok(&format!("queue reset q --topic t --to-offset {offset} --execute")),
             }

@@ -1,7 +1,7 @@
 //! Running consumers get their saved offsets, in the same cluster and in a new one.
 
 use super::*;
-use crate::harness::{RunningCommand, StoreFault, StoreProxy, copy_folder};
+use crate::harness::{Commands, RunningCommand, StoreFault, StoreProxy, copy_folder};
 use crate::schemas::{numbered, register};
 use std::collections::HashSet;
 use std::fs;
@@ -184,12 +184,18 @@ fn output_that_was_set_aside_holds_a_group_back_until_it_is_uploaded() {
 
 #[test]
 #[ignore = "slow"]
-fn dropped_offsets_and_schemas_return_by_themselves() {
+fn dropped_offsets_filters_queues_and_schemas_return_by_themselves() {
     let store = Store::folder();
     let mut cluster = with_saved_group(&store);
     let id = register(cluster.cli(&[]), "s", &numbered(1));
+    cluster.ok("group reset-offsets filtered --topic t --to-offset 60 --execute");
+    cluster.ok("group configure filtered --filter value=70");
+    cluster.ok("queue configure q --topic t --filter value:009");
+    let next_job = |cluster: &Cluster| cluster.ok("queue work q t -n 1").trim().parse::<i64>().unwrap();
+    assert_eq!(next_job(&cluster), 9);
     // Schemas are saved before each upload.
     histories::upload(&cluster, 100..101);
+    let_rounds_pass(2);
     cluster.coordinator(1).stop();
     cluster.broker(1).stop();
     for (topic, partition) in [("__consumer_offsets", 0), ("__consumer_offsets", 1), ("__schemas", 0)] {
@@ -208,6 +214,8 @@ fn dropped_offsets_and_schemas_return_by_themselves() {
     cluster.broker(1).start();
     cluster.coordinator(1).start();
     assert_reads(&mut join(&cluster), 60..101);
+    assert_eq!(cluster.json("group configure filtered")["filter"], "value=70");
+    assert_eq!(next_job(&cluster), 90);
     eventually("the schema is back", || {
         (cluster.cli(&["schema", "show", "s"]).run().code == 0).then_some(())
     });

@@ -56,11 +56,15 @@ impl Shard {
         changes.splice(..0, saved);
     }
 
-    /// Moves the replaced offsets of undeleted topics back, and removes those that are no longer kept.
+    /// Moves the replaced offsets of undeleted topics back, and removes those that are no longer kept. Offsets also
+    /// follow a set-aside topic that has returned under another name.
     pub(super) fn settle_replaced_offsets(&mut self, topics: &dyn ImageTopics, now: Now, out: &mut Output) {
-        let affected = self.groups.iter().filter(|(_, entry)| !entry.group.replaced.is_empty());
+        let may_be_renamed = topics.image().was_recovered();
+        let affected =
+            self.groups.iter().filter(|(_, entry)| may_be_renamed || !entry.group.replaced.is_empty());
         for id in Vec::from_iter(affected.map(|(id, _)| id.clone())) {
-            let changes = self.settle_group(self.group(&id), topics.image());
+            let mut changes = self.settle_group(self.group(&id), topics.image());
+            changes.extend(follow_renamed_topics(self.group(&id), topics.image()));
             if changes.iter().any(|change| matches!(change, Change::Offset(..))) {
                 self.remove_classic_members(&id, topics, now, out);
             }
@@ -109,4 +113,17 @@ impl Shard {
         }
         changes
     }
+}
+
+fn follow_renamed_topics(group: &Group, image: &MetadataImage) -> Vec<Change> {
+    let mut changes = Vec::new();
+    for ((name, partition), offset) in &group.offsets {
+        if let Some(topic) = offset.topic.and_then(|id| image.topic_by_id(id))
+            && topic.name != *name
+        {
+            changes.push(Change::Offset(topic.name.clone(), *partition, Some(offset.clone())));
+            changes.push(Change::Offset(name.clone(), *partition, None));
+        }
+    }
+    changes
 }

@@ -1,13 +1,13 @@
 //! Takes saved offsets from a broker, and holds consumers back until then (design/tiering.md).
 
 use super::call::{CallId, Now, Output, Rules};
-use super::topics::ImageTopics;
+use super::topics::{ImageTopics, TopicsOfShard};
 use super::{Shard, wire};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use thalweg_group_rules::classic::ClassicGroup;
 use thalweg_group_rules::records::GroupValue;
-use thalweg_group_rules::{Change, Committer, Group};
+use thalweg_group_rules::{Change, Committer, Group, TopicLookup};
 use thalweg_metadata::{OffsetsWait, TopicImage};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_reply::Reply;
@@ -66,7 +66,7 @@ impl Shard {
             self.remove_members(&group, &members, topics, now, out);
         }
         if let Some(filter) = request.filter
-            && !changes.is_empty()
+            && self.takes_saved_filter(&group, &changes, topics)
         {
             self.restore_filter(&group, filter, topics, now, out);
         }
@@ -74,7 +74,25 @@ impl Shard {
         self.respond(&group, call, Ok(Reply::CommitOffsets(v1::CommitOffsetsResponse { results })), out);
     }
 
-    /// Sets the saved filter, unless the group reads other topics. Then its present filter applies to all of them.
+    /// Whether this shard's readers wait for their saved state in a topic.
+    pub(super) fn awaits_saved_state(&self, name: &TopicName, topics: &dyn ImageTopics) -> bool {
+        TopicsOfShard { topics, shard: self.at }.awaits_saved_state(name)
+    }
+
+    /// Whether a group gets its saved filter with these offsets. If it reads other topics, its present filter applies
+    /// to all of them, unless it has lost its filter with its offsets.
+    fn takes_saved_filter(&self, id: &GroupId, changes: &[Change], topics: &dyn ImageTopics) -> bool {
+        let Some(Change::Offset(name, ..)) = changes.first() else { return false };
+        let group = self.group(id);
+        if topics.image().topic(name.as_str()).is_some_and(|topic| !topic.awaits_restored_offsets()) {
+            return group.filter.is_empty();
+        }
+        let is_in_use =
+            |name: &TopicName| topics.topic(name).is_some() && !self.awaits_saved_state(name, topics);
+        !group.offsets.keys().any(|(name, _)| is_in_use(name))
+            && !self.subscribed_topics(id, topics).iter().any(is_in_use)
+    }
+
     fn restore_filter(
         &mut self,
         id: &GroupId,
@@ -83,12 +101,7 @@ impl Shard {
         now: Now,
         out: &mut Output,
     ) {
-        let is_in_use = |name: &TopicName| topics.topic(name).is_some() && !topics.is_restoring(name);
-        let group = self.group(id);
-        if group.filter == filter
-            || group.offsets.keys().any(|(name, _)| is_in_use(name))
-            || self.subscribed_topics(id, topics).iter().any(is_in_use)
-        {
+        if self.group(id).filter == filter {
             return;
         }
         self.remove_classic_members(id, topics, now, out);

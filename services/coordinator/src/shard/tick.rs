@@ -176,6 +176,10 @@ impl Shard {
             let same_restore = changes.changed.iter().all(|topic| {
                 let old = before.topic_by_id(topic.id);
                 old.is_some_and(|old| old.awaits_restored_offsets()) == topic.awaits_restored_offsets()
+                    && old.is_none_or(|old| old.offsets_recovered == topic.offsets_recovered)
+                    && old.is_none_or(|old| {
+                        old.config.remote_storage_enable == topic.config.remote_storage_enable
+                    })
             });
             if changes.removed.is_empty() && changed.is_empty() && same_rights && same_restore {
                 return;

@@ -9,7 +9,7 @@ use thalweg_group_rules::{TopicLookup, TopicSpec};
 use thalweg_metadata::{MetadataImage, TopicImage};
 use thalweg_types::access::{Operation, Reader, Resource};
 use thalweg_types::pattern::from_re2_for_ascii;
-use thalweg_types::{TopicId, TopicName};
+use thalweg_types::{PartitionId, TopicId, TopicName};
 
 /// Maximum size in bytes of a compiled pattern and of its match cache.
 const MAX_COMPILED_BYTES: usize = 64 * 1024;
@@ -31,6 +31,31 @@ pub trait ImageTopics: TopicLookup {
     fn name(&self, id: TopicId) -> Option<TopicName>;
     /// The metadata image.
     fn image(&self) -> &Arc<MetadataImage>;
+}
+
+/// The topics as the readers of one shard see them.
+pub(super) struct TopicsOfShard<'a> {
+    pub topics: &'a dyn ImageTopics,
+    pub shard: PartitionId,
+}
+
+impl TopicLookup for TopicsOfShard<'_> {
+    fn topic(&self, name: &TopicName) -> Option<(TopicId, i32)> {
+        self.topics.topic(name)
+    }
+
+    fn matching(&self, pattern: &str) -> Arc<BTreeSet<TopicName>> {
+        self.topics.matching(pattern)
+    }
+
+    fn may_read(&self, reader: &Reader, topic: &TopicName) -> bool {
+        self.topics.may_read(reader, topic)
+    }
+
+    fn awaits_saved_state(&self, name: &TopicName) -> bool {
+        let image = self.topics.image();
+        image.topic(name.as_str()).is_some_and(|topic| image.offsets_wait(topic, self.shard).is_some())
+    }
 }
 
 /// A cache of compiled patterns, shared by all shards. It stays when the metadata changes. A clone shares the
@@ -146,10 +171,6 @@ impl TopicLookup for ClusterTopics {
     fn may_read(&self, reader: &Reader, topic: &TopicName) -> bool {
         let topic = Resource::topic(topic.as_str());
         self.image.authorizer().decide(reader, Operation::Read, topic).is_allowed()
-    }
-
-    fn is_restoring(&self, topic: &TopicName) -> bool {
-        self.image.topic(topic.as_str()).is_some_and(|topic| topic.awaits_restored_offsets())
     }
 }
 

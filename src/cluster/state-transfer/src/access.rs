@@ -24,12 +24,9 @@ impl TopicState for DenyRules {
     /// A topic can get its rules before it is created.
     fn import<'a>(&'a self, part: Bytes, import: Import<'a>) -> CallFuture<'a, ()> {
         Box::pin(async move {
-            let (cluster_id, mut saved): (String, Vec<AccessRule>) = decode_part(&part)?;
-            // Rules outlive their topics, so the cluster's present ones are newer than any of its cuts.
-            if self.0.context.metadata.image().cluster_id().is_some_and(|id| *id.0 == *cluster_id) {
-                saved.clear();
-            }
-            if import.is_whole && import.mode == Mode::Apply {
+            let (cluster_id, saved): (String, Vec<AccessRule>) = decode_part(&part)?;
+            let is_own = self.0.context.metadata.image().cluster_id().is_some_and(|id| *id.0 == *cluster_id);
+            if import.is_whole && !is_own && import.mode == Mode::Apply {
                 let image = self.0.context.metadata.snapshot();
                 let is_new = |rule: &&AccessRule| !image.access().rules().contains(rule);
                 let new = saved.iter().filter(is_new).filter(|rule| rule.why_ineffective().is_none());
@@ -38,8 +35,18 @@ impl TopicState for DenyRules {
             for topic in import.topics {
                 let image = self.0.context.metadata.snapshot();
                 if image.topic_by_id(topic.id).is_none_or(|own| own.awaits_restored_offsets()) {
-                    let (original, copy) = (topic.source_name.as_str(), topic.name.as_str());
-                    protect_copy(&self.0, original, copy, &saved, import.mode).await?;
+                    // The rules of a topic that exists are newer. Those of a deleted one may have been cleaned up.
+                    let has_original =
+                        is_own && topic.id != topic.source_id && image.topic_by_id(topic.source_id).is_some();
+                    let saved: &[AccessRule] = if has_original { &[] } else { &saved };
+                    protect_copy(
+                        &self.0,
+                        topic.source_name.as_str(),
+                        topic.name.as_str(),
+                        saved,
+                        import.mode,
+                    )
+                    .await?;
                 }
             }
             Ok(())

@@ -118,6 +118,9 @@ pub struct Import<'a> {
     pub mode: Mode,
     /// Whether the topics stand for their whole cluster, so that all its deny rules return as they were.
     pub is_whole: bool,
+    /// Whether the output of the work that the parts count as done may be missing. Then only settings and start
+    /// positions are imported, and only for readers that have no state yet.
+    pub is_ahead: bool,
     /// `None`: all groups and queues return as they were saved.
     pub readers: Option<&'a dyn ChosenReaders>,
 }
@@ -145,6 +148,12 @@ pub trait TopicState: Send + Sync {
     /// Imports the next part of an export. All parts can be imported again from the first on, also by two brokers
     /// at once. A late call changes nothing in a topic whose restore has ended.
     fn import<'a>(&'a self, part: Bytes, import: Import<'a>) -> CallFuture<'a, ()>;
+
+    /// Called when the topics have got all the saved state that they get, also if that is none. It can be repeated like
+    /// an import.
+    fn end_import<'a>(&'a self, _topics: &'a [TopicCopy]) -> CallFuture<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
 
     /// Whether this cluster's own state can be in the way of an import. If not, a check does not read the cut.
     fn can_conflict(&self) -> bool {
@@ -209,6 +218,14 @@ impl States {
         self.in_log(topic).find_map(|state| state.topic_of_record())
     }
 
+    /// Calls [`TopicState::end_import`] of all features.
+    pub async fn end_import(&self, topics: &[TopicCopy]) -> Result<(), ApiError> {
+        for (_, state) in &self.0 {
+            state.end_import(topics).await?;
+        }
+        Ok(())
+    }
+
     /// Exports some kinds of state from a cut, and imports them. After an error, a part of them may be imported.
     pub async fn transfer(
         &self,
@@ -224,7 +241,12 @@ impl States {
             let (parts, mut receiver) = Parts::channel();
             let import = async move {
                 while let Some(part) = receiver.recv().await {
-                    state.import(part, Import { topics, mode, is_whole: false, readers: None }).await?;
+                    state
+                        .import(
+                            part,
+                            Import { topics, mode, is_whole: false, is_ahead: false, readers: None },
+                        )
+                        .await?;
                 }
                 Ok(())
             };

@@ -12,6 +12,7 @@ mod offsets;
 mod purge;
 mod restore;
 mod rounds;
+mod saved_state;
 mod settings;
 mod skip;
 mod state;

@@ -70,7 +70,10 @@ impl StateSaver {
         let folder = StateFolder::list(tier.objects(), tier.owner()).await.map_err(api_error)?;
         let id =
             CheckpointId { number: folder.next_number(), series, attempt: rand::random(), is_partial: false };
-        let in_use = image.topics().filter(|topic| topic.uses_tier() && !topic.awaits_restored_offsets());
+        let lost_at = image.last_loss_of_offsets();
+        let waits =
+            |topic: &TopicImage| topic.awaits_restored_offsets() || topic.lacks_offsets_lost_at(lost_at);
+        let in_use = image.topics().filter(|topic| topic.uses_tier() && !waits(topic));
         // A restore can bring back a deleted topic too. Of two with the same name, the later one has the filters.
         let deleted = image.deleted_topics().filter(|deleted| deleted.topic.uses_tier());
         let deleted = deleted.map(|deleted| as_itself(&deleted.topic));
@@ -104,7 +107,8 @@ impl StateSaver {
         for kind in StateKind::ALL.into_iter().filter(|kind| *kind != StateKind::Schemas) {
             let (parts, mut receiver) = Parts::channel();
             let store = async {
-                let (mut next, mut bytes) = (Vec::new(), 0);
+                let mut next = Vec::new();
+                let mut bytes = 0;
                 while let Some(part) = receiver.recv().await {
                     bytes += part.len();
                     next.push(part);

@@ -119,7 +119,7 @@ impl Shard {
             })
         }));
         // The first partition of each topic for which the shard has had no room.
-        let names = queue.value().topics.keys().filter(|name| !cx.topics.is_restoring(name));
+        let names = queue.value().topics.keys().filter(|name| !self.awaits_saved_state(name, cx.topics));
         for (name, (topic, count)) in names.filter_map(|name| Some((name, cx.topics.topic(name)?))) {
             let is_left_out = |index: &i32| {
                 queue.name_of(TopicIdPartition { topic, partition: PartitionId(*index) }).is_none()
@@ -191,11 +191,15 @@ impl Shard {
         client: &ClientOfCall,
         cx: &mut Context<'_>,
     ) -> Result<QueueReply, Refusal> {
-        self.queues.all.get(cx.id).map_or(Ok(()), |entry| check_empty(entry, cx.now))?;
+        if let Some(entry) = self.queues.all.get(cx.id) {
+            // The dead-letter topic of such a partition takes no writes either, until it is promoted.
+            check_no_uncopied(&entry.queue, |at| !follows_another_log(at.topic, cx.topics))?;
+            check_no_workers(entry, cx.now)?;
+        }
         let (mut names, mut offsets) = (Vec::new(), Vec::new());
         for one in &request.offsets {
             let name = topic_name(&one.topic)?;
-            if cx.topics.is_restoring(&name) {
+            if self.awaits_saved_state(&name, cx.topics) {
                 return Err(OffsetsWait::Restore.refusal());
             }
             let topic = cx.topics.topic(&name).filter(|(_, count)| (0..*count).contains(&one.partition));
@@ -292,14 +296,22 @@ impl Shard {
 
 /// Checks that a queue may forget its state.
 fn check_empty(entry: &QueueEntry, now: Now) -> Result<(), Refusal> {
-    let queue = &entry.queue;
-    let uncopied =
-        queue.served().into_iter().filter_map(|(_, at)| queue.summary(at)).any(|one| one.counts.uncopied > 0);
-    if let Some(topic) = queue.settings().dead_letter_topic.as_ref().filter(|_| uncopied) {
+    check_no_uncopied(&entry.queue, |_| true)?;
+    check_no_workers(entry, now)
+}
+
+fn check_no_uncopied(queue: &Queue, is_meant: impl Fn(TopicIdPartition) -> bool) -> Result<(), Refusal> {
+    let Some(topic) = &queue.settings().dead_letter_topic else { return Ok(()) };
+    let partitions = queue.served().into_iter().map(|(_, at)| at).filter(|at| is_meant(*at));
+    if partitions.filter_map(|at| queue.summary(at)).any(|one| one.counts.uncopied > 0) {
         let message =
             format!("dead records wait for their copy to {topic}; repair that topic, or discard them");
         return Err(Refusal::field(ErrorCode::GroupNotEmpty, "group_id", message));
     }
+    Ok(())
+}
+
+fn check_no_workers(entry: &QueueEntry, now: Now) -> Result<(), Refusal> {
     match entry.workers.count(now.mono).max(entry.idle_workers()) {
         0 => Ok(()),
         count => Err(Refusal::field(

@@ -1,11 +1,11 @@
-//! Gives a queue its saved state in topics that are being restored.
+//! Gives a queue its saved state in topics that are being restored, or whose state this shard has lost.
 
 use super::{Context, topic_name};
 use crate::shard::saved_offsets::check_metadata;
 use crate::shard::{ClientOfCall, Shard, wire};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::{ImportQueue, QueueReply};
-use thalweg_queue_rules::{ImportedTopic, Queue, QueueImport, QueueRecord};
+use thalweg_queue_rules::{ImportedTopic, Queue, QueueChange, QueueImport, QueueRecord};
 use thalweg_types::{Refusal, TopicId};
 
 impl Shard {
@@ -17,8 +17,16 @@ impl Shard {
         cx: &mut Context<'_>,
     ) -> Result<QueueReply, Refusal> {
         check_metadata(request.metadata_version, cx.topics)?;
-        let import = decode(request, cx)?;
+        let topics = self.waiting_topics(request, cx)?;
         let room = self.queues.partition_room();
+        if request.is_end {
+            self.with_queue(cx, |entry, time| {
+                topics.iter().for_each(|topic| entry.queue.start_in_restored(topic, room, time));
+                entry.must_write = true;
+            });
+            return Ok(QueueReply::default());
+        }
+        let import = QueueImport::new(decode(request)?, topics, request.is_ahead);
         let value = match self.queues.all.get(cx.id) {
             Some(entry) => entry.queue.imported_value(&import, false, room)?,
             None if import.creates_queue() => {
@@ -37,19 +45,28 @@ impl Shard {
             Ok(QueueReply::default())
         })
     }
+
+    /// The topics of a request in which the queue waits for its saved state.
+    fn waiting_topics(&self, request: &ImportQueue, cx: &Context<'_>) -> Result<Vec<ImportedTopic>, Refusal> {
+        let image = cx.topics.image();
+        let waits =
+            |id| image.topic_by_id(id).is_some_and(|topic| image.offsets_wait(topic, self.at).is_some());
+        let mut topics = request.topics.iter().map(imported_topic).collect::<Result<Vec<_>, _>>()?;
+        topics.retain(|topic| request.validate_only || waits(topic.id));
+        if let Some(entry) = self.queues.all.get(cx.id) {
+            topics.retain(|topic| !entry.queue.has_survived_in(topic));
+        }
+        Ok(topics)
+    }
 }
 
-fn decode(request: &ImportQueue, cx: &Context<'_>) -> Result<QueueImport, Refusal> {
+fn decode(request: &ImportQueue) -> Result<Vec<QueueChange>, Refusal> {
     let mut part = Vec::new();
     for record in &request.records {
         let decoded = QueueRecord::decode(&record.key, Some(&record.value));
         part.push(decoded.map_err(|error| wire::invalid("records", error.to_string()))?.change);
     }
-    let mut topics = request.topics.iter().map(imported_topic).collect::<Result<Vec<_>, _>>()?;
-    let is_restoring =
-        |id| cx.topics.image().topic_by_id(id).is_some_and(|topic| topic.awaits_restored_offsets());
-    topics.retain(|topic| request.validate_only || is_restoring(topic.id));
-    Ok(QueueImport::new(part, topics))
+    Ok(part)
 }
 
 fn imported_topic(topic: &internal::ImportedTopic) -> Result<ImportedTopic, Refusal> {

@@ -23,7 +23,7 @@ use super::call::{CallId, ClientOfCall, Now, Output, QueueOrder, QueueResult, Ru
 use super::deleted_topics::can_keep_deleted;
 use super::pending_replies::PendingReply;
 use super::timers::Timer;
-use super::topics::ImageTopics;
+use super::topics::{ImageTopics, TopicsOfShard};
 use super::{GroupConfig, Shard, wire};
 use crate::usage::ScarceLimit;
 use budget::BudgetUse;
@@ -326,10 +326,11 @@ impl Shard {
 
     /// Lets the queues follow created, extended and deleted topics.
     pub(super) fn queues_follow_topics(&mut self, topics: &dyn ImageTopics, now: Now, out: &mut Output) {
+        let of_shard = TopicsOfShard { topics, shard: self.at };
         for id in Vec::from_iter(self.queues.all.keys().cloned()) {
             let room = self.queues.partition_room();
             self.with_queue(&mut Context { id: &id, topics, now, out }, |entry, time| {
-                entry.queue.follow_topics(topics, room, time);
+                entry.queue.follow_topics(&of_shard, room, time);
                 entry.waiters.values_mut().for_each(|waiter| waiter.follow_topics(topics));
             });
         }
@@ -361,10 +362,11 @@ impl Shard {
             |topic| topics.image().was_recovered() || topics.image().deleted_topic(topic).is_some();
         // A topic that exists is being restored, or is a restored copy.
         let is_kept = |topic: TopicId| topics.name(topic).is_some() || (has_room && may_return(topic));
+        let of_shard = TopicsOfShard { topics, shard: self.at };
         let checks = self.with_queue(&mut Context { id, topics, now, out }, |entry, time| {
             entry.check_at = None;
             entry.workers.expire(now.mono);
-            entry.queue.follow_topics(topics, room, time);
+            entry.queue.follow_topics(&of_shard, room, time);
             entry.queue.check_logs();
             entry.limit_dead_letters(id, partitions);
             // If scanned markers are deleted, the next owner must not take them for expired records.
@@ -426,8 +428,9 @@ impl Shard {
             self.queues.start(cx.id, cx.now);
         }
         let (room, time) = (self.queues.partition_room(), self.queues.clock.time(cx.now));
+        let of_shard = TopicsOfShard { topics: cx.topics, shard: self.at };
         let entry = self.queues.all.get_mut(cx.id).ok_or_else(|| unknown_queue(cx.id))?;
-        let has_new_topics = entry.queue.subscribe(names.iter(), cx.topics, room, time);
+        let has_new_topics = entry.queue.subscribe(names.iter(), &of_shard, room, time);
         if is_new && has_new_topics.is_err() {
             self.queues.all.remove(cx.id);
         }

@@ -28,5 +28,5 @@ pub use header::{
 };
 pub use reader::{BatchIter, BatchRef, Records, RecordsPosition};
 pub use record::{Header, HeadersView, RecordView};
-pub use retain::{Retained, compressed_empty_batch, empty_batch, placed};
+pub use retain::{Retained, compressed_empty_batch, empty_batch, lost_batch, placed};
 pub use validate::{Limits, ValidBatch};

@@ -168,8 +168,32 @@ pub fn placed(batch: &[u8], base_offset: Offset, leader_epoch: LeaderEpoch) -> B
     [&header.encode()[..], &batch[HEADER_LEN..]].concat().into()
 }
 
+/// The base timestamp of a [`lost_batch`].
+const LOST_RECORDS: Timestamp = Timestamp(-3);
+
 /// A batch without records, in place of the removed records from offset `first` to `last`.
 pub fn empty_batch(first: Offset, last: Offset, leader_epoch: LeaderEpoch) -> Bytes {
+    batch_without_records(first, last, leader_epoch, Timestamp::NONE)
+}
+
+/// Like [`empty_batch`], for records that were dropped because no intact copy was left.
+pub fn lost_batch(first: Offset, last: Offset, leader_epoch: LeaderEpoch) -> Bytes {
+    batch_without_records(first, last, leader_epoch, LOST_RECORDS)
+}
+
+impl BatchHeader {
+    /// Whether this is the header of a [`lost_batch`].
+    pub fn stands_for_lost_records(&self) -> bool {
+        self.record_count == 0 && self.base_timestamp == LOST_RECORDS
+    }
+}
+
+fn batch_without_records(
+    first: Offset,
+    last: Offset,
+    leader_epoch: LeaderEpoch,
+    base_timestamp: Timestamp,
+) -> Bytes {
     let mut bytes = vec![0; HEADER_LEN];
     let header = BatchHeader {
         base_offset: first,
@@ -179,7 +203,7 @@ pub fn empty_batch(first: Offset, last: Offset, leader_epoch: LeaderEpoch) -> By
         attributes: Attributes::new(Compression::None, false),
         // A segment never spans more offsets than this.
         last_offset_delta: i32::try_from(last.get() - first.get()).unwrap_or(i32::MAX),
-        base_timestamp: Timestamp::NONE,
+        base_timestamp,
         max_timestamp: Timestamp::NONE,
         producer_id: ProducerId::NONE,
         producer_epoch: ProducerEpoch::NONE,

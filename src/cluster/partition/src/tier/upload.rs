@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use thalweg_log::{LogRead, ReadBound};
 use thalweg_object_store::{CHUNK_BYTES, EndState, Manifest, Segment, SegmentId, TierError};
 use thalweg_runtime::blocking;
-use thalweg_types::batch::empty_batch;
+use thalweg_types::batch::lost_batch;
 use thalweg_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Timestamp};
 
 /// A commit follows after this many segments, at the latest.
@@ -210,7 +210,7 @@ impl Leader<'_> {
                 let known = self.partition.epoch_of_record(last);
                 let epoch =
                     known.or(self.partition.epoch_of_record(at.advance(-1))).unwrap_or(LeaderEpoch(0));
-                Ok(made(empty_batch(at, last, epoch), end, Vec::new()))
+                Ok(made(lost_batch(at, last, epoch), end, Vec::new()))
             }
         }
     }

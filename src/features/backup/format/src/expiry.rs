@@ -86,7 +86,9 @@ impl Expiry<'_> {
                 thalweg_object_store::delete(store, due.iter().map(|key| series.point_path(*key)).collect())
                     .await;
         }
-        if let Some(last) = due.last().filter(|_| due.len() == points.len()) {
+        if let Some(last) = due.last()
+            && due.len() == points.len()
+        {
             deleted = deleted.and(delete_if_without_points(series, PointId(last.id.0 + 1)).await);
         }
         deleted.and(delete_unused_objects(series, self.cutoff(self.retention_ms)).await)

@@ -4,7 +4,7 @@ use crate::{
     Committed, Content, Extent, LastBatch, MAX_SHARED_BYTES, Merged, Point, PointId, SavedPartition,
 };
 use serde::{Deserialize, Serialize};
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use thalweg_types::{LeaderEpoch, Offset};
 
 /// About the most extents that the points between two merges add to a point's own object.
@@ -62,6 +62,9 @@ pub struct Uploaded {
     /// The topics of the uploaded records, if the log stores the records of other topics.
     #[serde(default)]
     pub content: Option<Content>,
+    /// The uploaded offsets whose records the log has dropped.
+    #[serde(default)]
+    pub dropped: Vec<Range<Offset>>,
 }
 
 /// The part of a partition that the store has already.
@@ -74,6 +77,7 @@ pub struct Increment {
     /// The fields of the partition that has the kept extents.
     kept_cleaned_end: Option<Offset>,
     kept_content: Option<Content>,
+    kept_dropped: Vec<Range<Offset>>,
 }
 
 /// The [`Point::merged`] of the point `id` after this parent. All partitions merge their small extents in the same
@@ -110,7 +114,10 @@ impl Increment {
             _ => None,
         };
         let kept_content = before.and_then(|before| before.content.clone());
-        Increment { log, kept, kept_ids, kept_cleaned_end, kept_content }
+        let kept_end = kept.last().map_or(log.start, |extent| extent.last.end);
+        let mut kept_dropped = before.map(|before| before.dropped.clone()).unwrap_or_default();
+        kept_dropped.retain(|offsets| log.start < offsets.end && offsets.end <= kept_end);
+        Increment { log, kept, kept_ids, kept_cleaned_end, kept_content, kept_dropped }
     }
 
     /// The leader's work, if it has any. `committed` is the last committed record of the point before.
@@ -135,10 +142,12 @@ impl Increment {
             self.kept.clear();
             self.kept_cleaned_end = log.cleaned_end;
             self.kept_content = None;
+            self.kept_dropped.clear();
         }
         let Increment { kept: mut extents, kept_ids: mut id_extents, kept_content: mut content, .. } = self;
         if let Some(uploaded) = uploaded {
             extents.extend(uploaded.extents);
+            self.kept_dropped.extend(uploaded.dropped);
             id_extents = id_extents.or(Some(uploaded.id_extents));
             let earlier = content.unwrap_or_default();
             content = uploaded.content.map(|new| Content {
@@ -161,6 +170,7 @@ impl Increment {
             committed: log.committed,
             cleaned_end: self.kept_cleaned_end,
             content,
+            dropped: self.kept_dropped,
         }
     }
 }

@@ -75,6 +75,9 @@ pub struct Loss {
     /// A later, partial point that may have further ones.
     #[serde(default)]
     pub partial_point: Option<PointId>,
+    /// Whether the metadata has lost the partition. Its data is then set aside, and can return.
+    #[serde(default)]
+    pub is_set_aside: bool,
 }
 
 impl fmt::Display for Loss {
@@ -137,6 +140,9 @@ pub struct SavedPartition {
     /// The topics whose records it has or leaves out, if it is an internal partition that stores such records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content: Option<Content>,
+    /// The offsets whose records the log had dropped when they were uploaded.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dropped: Vec<Range<Offset>>,
 }
 
 /// The last committed record of a log.

@@ -147,7 +147,15 @@ impl Shard {
                     .iter()
                     .map(|header| header.key.len() + header.value.map_or(0, <[u8]>::len));
                 let bytes = headers.sum::<usize>() + record.key?.len() + record.value?.len();
-                self.change(target, |waiting| waiting.insert(place, message.id, bytes, record.timestamp));
+                self.change(target, |waiting| {
+                    // Set-aside data can return under another name.
+                    if waiting.topic.as_str() != message.topic
+                        && let Ok(name) = TopicName::new(message.topic)
+                    {
+                        waiting.topic = name;
+                    }
+                    waiting.insert(place, message.id, bytes, record.timestamp);
+                });
             }
             Change::Waiting(place, None) => self.change(target, |waiting| waiting.remove(place)),
             Change::Delivery(delivery) => self.change(target, |waiting| waiting.delivery = delivery),

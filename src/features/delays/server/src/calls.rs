@@ -232,9 +232,7 @@ pub async fn reschedule(
     }
     check_ids("ids", &request.ids)?;
     let due_ms = new_time(delays, request.due)?.as_millis();
-    if !may_exist(delays, &request.topic).await {
-        return Err(unknown_topic(&request.topic));
-    }
+    check_exists(delays, &request.topic).await?;
     let until = until(caller);
     let wanted = &request;
     let count = route::create_topic(delays, until).await?;
@@ -347,15 +345,11 @@ fn check_ids(field: &str, ids: &[String]) -> Result<(), ApiError> {
     checked.map_err(|error| ApiError::invalid(field, error.to_string()))
 }
 
-/// Whether the topic exists, or the controllers cannot confirm that it does not.
-async fn may_exist(delays: &Delays, topic: &str) -> bool {
-    let exists = || delays.context.known_topic(topic).is_some();
-    exists() || !delays.local.wait_for_current_metadata().await || exists()
-}
-
 /// Fails with `UNKNOWN_TOPIC` unless the topic exists, or records wait for a deleted topic with this name.
 async fn check_exists(delays: &Arc<Delays>, topic: &str) -> Result<(), ApiError> {
-    if may_exist(delays, topic).await {
+    let exists = || delays.context.known_topic(topic).is_some();
+    // Without current metadata, it may exist.
+    if exists() || !delays.local.wait_for_current_metadata().await || exists() {
         return Ok(());
     }
     let caller = Caller::of_broker(Instant::now() + CALL_TIMEOUT);

@@ -28,15 +28,10 @@ pub const MAX_LIST_BYTES: usize = 1 << 20;
 /// The most records that a list takes from the index at a time.
 const LISTED_AT_ONCE: usize = 1_024;
 
-/// The topic that records wait for. `None` if they are undeliverable.
-pub fn topic_of<'a>(
-    image: &'a MetadataImage,
-    target: Target,
-    waiting: &Waiting,
-) -> Option<&'a Arc<TopicImage>> {
-    image
-        .topic(waiting.topic.as_str())
-        .filter(|topic| topic.id == target.topic_id && topic.partition(target.partition).is_some())
+/// The topic that records wait for. `None` if they are undeliverable. Set-aside data can return under another name
+/// than the records have.
+pub fn topic_of(image: &MetadataImage, target: Target) -> Option<&Arc<TopicImage>> {
+    image.topic_by_id(target.topic_id).filter(|topic| topic.partition(target.partition).is_some())
 }
 
 /// Waits for the current metadata. A broker that lacks a new topic would take its records for undeliverable.
@@ -82,7 +77,7 @@ pub fn count(state: &Shard, image: &MetadataImage, now: TimeRange, topic: &str) 
     let wanted =
         state.partitions().filter(|(_, waiting)| topic.is_empty() || waiting.topic.as_str() == topic);
     sum(wanted.map(|(target, waiting)| {
-        let is_deliverable = topic_of(image, target, waiting).is_some();
+        let is_deliverable = topic_of(image, target).is_some();
         let next = if is_deliverable { waiting.next() } else { None };
         v1::TopicDelays {
             topic: waiting.topic.to_string(),
@@ -167,7 +162,7 @@ fn next_candidates(
 ) -> Vec<Candidate> {
     let mut first = BinaryHeap::new();
     for (target, waiting) in of_topic(state, &wanted.topic, wanted.partition) {
-        let undeliverable = topic_of(image, target, waiting).is_none();
+        let undeliverable = topic_of(image, target).is_none();
         let places: Box<dyn Iterator<Item = Place>> = match wanted.id.as_str() {
             "" => Box::new(waiting.from(from)),
             id => Box::new(waiting.with_id(id, from)),
@@ -216,8 +211,8 @@ pub async fn cancel(
     }
     let topic_lock = shard.lock_topic(&wanted.topic, until).await?;
     let state = shard.state().await?;
-    let is_chosen = |(target, waiting): &(Target, &Waiting)| {
-        !wanted.undeliverable || topic_of(&delays.context.metadata.image(), *target, waiting).is_none()
+    let is_chosen = |(target, _): &(Target, &Waiting)| {
+        !wanted.undeliverable || topic_of(&delays.context.metadata.image(), *target).is_none()
     };
     let chosen = of_topic(&state, &wanted.topic, wanted.partition).filter(is_chosen);
     // Records that are stored during the cancellation stay.

@@ -108,16 +108,18 @@ async fn deliverable_targets(
     let metadata = &delays.context.metadata;
     let state = shard.state().await?;
     let has_undeliverable = of_topic(&state, &wanted.topic, wanted.partition)
-        .any(|(target, waiting)| topic_of(&metadata.image(), target, waiting).is_none());
+        .any(|(target, _)| topic_of(&metadata.image(), target).is_none());
     drop(state);
     if has_undeliverable {
         confirm_topics(delays).await?;
     }
     let state = shard.state().await?;
     let image = metadata.image();
-    image.topic(&wanted.topic).ok_or_else(|| unknown_topic(&wanted.topic))?;
+    if has_undeliverable && image.topic(&wanted.topic).is_none() {
+        return Err(unknown_topic(&wanted.topic));
+    }
     let deliverable = of_topic(&state, &wanted.topic, wanted.partition)
-        .filter(|(target, waiting)| topic_of(&image, *target, waiting).is_some());
+        .filter(|(target, _)| topic_of(&image, *target).is_some());
     Ok(deliverable.map(|(target, _)| target).collect())
 }
 

@@ -147,7 +147,7 @@ impl Schedule {
                 continue;
             }
             let Some(topic) =
-                inspect::topic_of(&image, target, waiting).filter(|topic| !topic.awaits_restored_offsets())
+                inspect::topic_of(&image, target).filter(|topic| !topic.awaits_restored_offsets())
             else {
                 continue;
             };
@@ -159,7 +159,7 @@ impl Schedule {
             let Some(next) = next else { continue };
             let millis_left = next.due.millis_since(now.earliest);
             if millis_left < 0 {
-                due.push((next, target, &waiting.topic, &topic.config));
+                due.push((next, target, &topic.name, &topic.config));
             } else {
                 pause = pause.min(Duration::from_millis(millis_left.unsigned_abs() + 1));
             }

@@ -21,7 +21,7 @@ impl ShardStatistics {
     pub fn new(state: &Shard, image: &MetadataImage, now: TimeRange) -> ShardStatistics {
         let of_index = ratio(state.memory() as u64, MAX_SHARD_MEMORY as u64);
         let ratios = state.partitions().filter_map(|(target, waiting)| {
-            let config = &inspect::topic_of(image, target, waiting)?.config;
+            let config = &inspect::topic_of(image, target)?.config;
             let of_records = ratio(waiting.records(), config.delay_max_records);
             let of_bytes = ratio(waiting.bytes(), config.delay_max_bytes);
             Some((waiting.topic.clone(), of_index.max(of_records).max(of_bytes)))

@@ -82,8 +82,8 @@ pub trait TopicLookup {
     fn may_read(&self, _reader: &Reader, _topic: &TopicName) -> bool {
         true
     }
-    /// Whether the topic is being restored, so that its readers lack their state.
-    fn is_restoring(&self, _topic: &TopicName) -> bool {
+    /// Whether the readers of the topic wait for their saved state, in a restore or after a loss.
+    fn awaits_saved_state(&self, _topic: &TopicName) -> bool {
         false
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::{Groups, call};
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use thalweg_cluster_logs::CallFuture;
@@ -65,7 +65,9 @@ impl TopicState for Groups {
         Box::pin(async move {
             let saved: Vec<SavedGroup> = decode_part(&part)?;
             let imports = Vec::from_iter(saved.iter().map(|group| import_group(self, group, import)));
-            stream::iter(imports).buffer_unordered(CALLS_PER_PART).try_collect().await
+            // A group that fails keeps no other from its import.
+            let results: Vec<_> = stream::iter(imports).buffer_unordered(CALLS_PER_PART).collect().await;
+            results.into_iter().collect()
         })
     }
 

@@ -9,7 +9,6 @@ use super::marks::{Mark, one_offset};
 use super::partition::{Partition, Step};
 use super::runs::{Run, RunState};
 use super::state::{Queue, Time};
-use super::stored::Pass;
 use std::ops::Range;
 use thalweg_types::planted::{Bug, planted};
 use thalweg_types::{TopicId, TopicIdPartition, crc32c};
@@ -21,15 +20,6 @@ pub struct Place {
     pub at: TopicIdPartition,
     /// The offset.
     pub offset: i64,
-}
-
-/// The copy of a job that has died before the offset at which the queue's [`Pass`] begins.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct InheritedCopy {
-    /// The offset of the copy.
-    pub offset: i64,
-    /// The offset of the job's first record. All copies of a job have the same.
-    pub first: i64,
 }
 
 /// What has become of a record that has a dead letter.
@@ -220,22 +210,6 @@ impl Partition {
             step.close_dead_letters(&gap);
         }
         listed
-    }
-
-    /// Lets the first copy of a job in this pass stand for the job, and leaves out the others. Each earlier pass can
-    /// have written one.
-    pub(super) fn inherit(&mut self, copy: InheritedCopy, pass: Pass, step: &mut Step<'_>) {
-        let taken = step.marks.inherited_copy(step.at, copy.first);
-        if taken.is_some_and(|taken| (pass.start..copy.offset).contains(&taken)) {
-            self.replace_all(one_offset(copy.offset), step, |_| true, |_, _| None);
-            step.close_dead_letters(&one_offset(copy.offset));
-            return;
-        }
-        // The job may have died again since the copy was written.
-        for earlier in [copy.first].into_iter().chain(taken).filter(|offset| *offset < pass.start) {
-            self.end_dead(one_offset(earlier), step);
-        }
-        step.marks.set_inherited_copy(step.at, copy.first, copy.offset);
     }
 
     /// The parts of a range that the queue has scanned, and in which it has no runs.

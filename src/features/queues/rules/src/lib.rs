@@ -14,6 +14,7 @@
 #![forbid(unsafe_code)]
 
 mod batches;
+mod copies;
 mod dead;
 mod jitter;
 mod locks;
@@ -32,7 +33,8 @@ mod tenants;
 mod tests;
 mod transfer;
 
-pub use dead::{Fate, InheritedCopy, Place, letter_checksum};
+pub use copies::JobCopy;
+pub use dead::{Fate, Place, letter_checksum};
 pub use locks::{Grant, LockRequest, LockedRange};
 pub use marks::MarkKey;
 pub use orders::{CopyOrder, Order, Planning, ScanFrom, ScanOrder, ScanResult, Scanned};

@@ -25,10 +25,12 @@ pub(super) enum Mark {
     Handled = 2,
     /// No set, but a map: from the first offset of a job that died before a pass, to the copy that stands for it.
     Inherited = 3,
+    /// Also a map: from a record that stands for a job, to the job's record whose dead letter has ended because of it.
+    Superseded = 4,
 }
 
 impl Mark {
-    const ALL: [Mark; 4] = [Mark::Open, Mark::Claimed, Mark::Handled, Mark::Inherited];
+    const ALL: [Mark; 5] = [Mark::Open, Mark::Claimed, Mark::Handled, Mark::Inherited, Mark::Superseded];
 }
 
 /// Names a set of offsets.
@@ -150,15 +152,33 @@ impl Marks {
         self.put(MarkKey { set, index: FLOOR }, u128::try_from(offset).ok());
     }
 
-    /// The copy that stands for the job with this first offset. See [`Mark::Inherited`].
-    pub(super) fn inherited_copy(&self, at: TopicIdPartition, first: i64) -> Option<i64> {
-        self.get(MarkKey { set: (Mark::Inherited, at), index: first })?.try_into().ok()
+    /// The offset to which a map leads from `from`.
+    pub(super) fn entry(&self, map: Mark, at: TopicIdPartition, from: i64) -> Option<i64> {
+        self.get(MarkKey { set: (map, at), index: from })?.try_into().ok()
     }
 
-    pub(super) fn set_inherited_copy(&mut self, at: TopicIdPartition, first: i64, copy: i64) {
-        if INDEXES.contains(&first) && first != FLOOR {
-            self.put(MarkKey { set: (Mark::Inherited, at), index: first }, u128::try_from(copy).ok());
+    pub(super) fn set_entry(&mut self, map: Mark, at: TopicIdPartition, from: i64, to: i64) {
+        if INDEXES.contains(&from) && from != FLOOR {
+            self.put(MarkKey { set: (map, at), index: from }, u128::try_from(to).ok());
         }
+    }
+
+    /// Removes the entries of a map that lead from these offsets, and returns them.
+    pub(super) fn take_entries(
+        &mut self,
+        map: Mark,
+        at: TopicIdPartition,
+        from: Range<i64>,
+    ) -> Vec<(i64, i64)> {
+        let Some(entries) = self.sets.get(&(map, at)) else { return Vec::new() };
+        let from = from.start..from.end.max(from.start);
+        let taken = Vec::from_iter(
+            entries.range(from).filter_map(|(from, to)| Some((*from, i64::try_from(*to).ok()?))),
+        );
+        for (index, _) in &taken {
+            self.put(MarkKey { set: (map, at), index: *index }, None);
+        }
+        taken
     }
 
     /// Forgets the inherited copies from an offset on.
@@ -188,7 +208,7 @@ impl Marks {
         let end_as_word = u128::try_from(end).unwrap_or(0);
         let kept = match key.mark() {
             _ if key.is_floor() => Some(word.min(end_as_word)),
-            Mark::Inherited => Some(word).filter(|copy| *copy < end_as_word),
+            Mark::Inherited | Mark::Superseded => Some(word).filter(|copy| *copy < end_as_word),
             _ if indexes(&(0..end)).contains(&key.index) => {
                 Some(word & mask(key.index, &(0..end))).filter(|rest| *rest != 0)
             }

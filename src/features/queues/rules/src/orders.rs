@@ -2,8 +2,9 @@
 //! dead records.
 
 use super::batches::StoredBatches;
-use super::dead::{InheritedCopy, Place};
-use super::marks::{Mark, one_offset};
+use super::copies::JobCopy;
+use super::dead::Place;
+use super::marks::Mark;
 use super::pages;
 use super::partition::{DeadRange, Event, Partition, Step};
 use super::runs::{DeliveryMode, RecordCounts, Run, RunState};
@@ -123,10 +124,8 @@ pub struct ScanResult {
     pub lost_records: i64,
     /// The offsets of the dead records whose redriven copies the scan has found.
     pub replaced: Vec<i64>,
-    /// The offsets of the copies that are left out, because the [`Pass`] runs their originals.
-    pub replayed: Vec<i64>,
-    /// The copies among `records` whose dead records lie before the pass, in order.
-    pub inherited: Vec<InheritedCopy>,
+    /// The copies that name their [`Pass`], in order. `records` has them, unless the filter has skipped them.
+    pub copies: Vec<JobCopy>,
     /// The offsets of the stored batches that have several records, in order.
     pub batches: Vec<Range<i64>>,
     /// The number of records that the filter has skipped, without those that are counted already.
@@ -549,10 +548,6 @@ impl Partition {
                 }
             }
         }
-        // A copy can have died too. Its dead letter would run the job a second time.
-        for &offset in &result.replayed {
-            step.close_dead_letters(&one_offset(offset));
-        }
         if step.settings.filter.is_some() {
             cursor.totals.skipped = cursor.totals.skipped.saturating_add(result.skipped);
             cursor.filter.counted_end = cursor.filter.counted_end.max(result.next);
@@ -562,8 +557,8 @@ impl Partition {
         (cursor.next, cursor.epoch) = (result.next, result.epoch);
         (self.cursor, self.order_state.is_at_end) = (Some(cursor), result.is_at_end);
         self.begin_marks(result.log_start, step);
-        for copy in result.inherited {
-            self.inherit(copy, cursor.pass, step);
+        for copy in result.copies {
+            self.take_copy(copy, cursor.pass, step);
         }
         let deleted = unscanned + self.forget_deleted(result.log_start, step);
         if deleted > 0 {

@@ -285,6 +285,7 @@ impl Partition {
 
     /// Sets the cursor, and forgets the records from its offset on.
     pub(super) fn move_cursor_back(&mut self, cursor: Cursor, step: &mut Step<'_>) {
+        self.reopen_superseded(cursor.next..i64::MAX, step);
         self.replace_all(cursor.next..i64::MAX, step, |_| true, |_, _| None);
         if self.rewound_to.or(self.stored_cursor).is_some_and(|stored| cursor.next < stored.next) {
             self.rewound_to = Some(cursor);
@@ -324,6 +325,7 @@ impl Partition {
     /// Starts again at an offset. Of the earlier records, only the dead ones stay.
     pub(super) fn reset(&mut self, to: i64, step: &mut Step<'_>) {
         self.read_anew(to, step);
+        self.reopen_superseded(0..to, step);
         self.replace_all(0..to, step, |run| !matches!(run.state, RunState::Dead { .. }), |_, _| None);
         // The new pass runs these records itself, so no redrive may end them.
         step.marks.remove((Mark::Claimed, step.at), &(to..i64::MAX));

@@ -314,21 +314,28 @@ impl Runs {
 
     /// The first run that has a record from `offset` on. It may begin before `offset`.
     pub(super) fn at_or_after(&self, offset: i64) -> Option<(i64, &Run)> {
-        let found = [&self.live, &self.dead[0], &self.dead[1]].into_iter().filter_map(|runs| {
-            let around = runs.range(..=offset).next_back().filter(|(_, run)| run.end > offset);
-            around.or_else(|| runs.range(offset..).next())
-        });
-        found.min_by_key(|(first, _)| **first).map(|(first, run)| (*first, run))
+        self.starting_at(offset).next()
     }
 
     /// The runs with records in a range, in order, each with its offsets in that range.
     pub(super) fn within(&self, range: Range<i64>) -> impl Iterator<Item = (Range<i64>, &Run)> {
-        let mut from = range.start;
+        let part = move |(first, run): (i64, &Run)| first.max(range.start)..run.end.min(range.end);
+        self.starting_at(range.start)
+            .map(move |found| (part(found), found.1))
+            .take_while(|(part, _)| !part.is_empty())
+    }
+
+    /// The runs that have a record from `offset` on, in order. A fair queue has a run for each job, so it matters that
+    /// only the first one takes a search.
+    fn starting_at(&self, offset: i64) -> impl Iterator<Item = (i64, &Run)> {
+        let mut rests = [&self.live, &self.dead[0], &self.dead[1]].map(|runs| {
+            let around = runs.range(..offset).next_back().filter(|(_, run)| run.end > offset);
+            around.into_iter().chain(runs.range(offset..)).peekable()
+        });
         std::iter::from_fn(move || {
-            let (first, run) = self.at_or_after(from)?;
-            let part = first.max(from)..run.end.min(range.end);
-            from = run.end;
-            (!part.is_empty()).then_some((part, run))
+            let heads = rests.iter_mut().filter_map(|rest| Some((*rest.peek()?.0, rest)));
+            let (_, lowest) = heads.min_by_key(|(first, _)| *first)?;
+            lowest.next().map(|(first, run)| (*first, run))
         })
     }
 

@@ -68,7 +68,7 @@ pub struct Queue {
     timers: BTreeSet<(Duration, TopicIdPartition)>,
     /// The partitions that may differ from the log.
     changed: Partitions,
-    is_value_changed: bool,
+    pub(super) is_value_changed: bool,
     deletions: Vec<QueueChange>,
     events: Vec<(TopicIdPartition, Event)>,
 }
@@ -301,14 +301,14 @@ impl Queue {
         Ok(true)
     }
 
-    /// Serves the partitions that the queue's topics have now, unless a topic is being restored. `room` is the number
+    /// Serves the partitions that the queue's topics have now, unless it waits for its saved state there. `room` is the number
     /// of partitions that it may add.
     pub fn follow_topics(&mut self, topics: &dyn TopicLookup, mut room: usize, now: Time) {
         let found = self
             .value
             .topics
             .keys()
-            .filter(|name| !topics.is_restoring(name))
+            .filter(|name| !topics.awaits_saved_state(name))
             .filter_map(|name| topics.topic(name).map(|(id, count)| (id, (name.clone(), count))));
         let mut served = BTreeMap::from_iter(found);
         if served == self.served {
@@ -328,6 +328,8 @@ impl Queue {
             }
         }
         self.note_moved_keys(&added);
+        self.is_value_changed |=
+            self.value.recovering.extract_if(.., |topic| served.contains_key(topic)).count() > 0;
         self.served = served;
         self.rank_topics();
         self.partitions.extend(added.iter().map(|at| (*at, Partition::default())));
@@ -489,7 +491,7 @@ impl Queue {
             self.marks.begin_storing();
         }
         // A record is marked before it leaves its page, and leaves its page before its claim ends.
-        changes.extend(self.marks.take_changes(&[Mark::Open, Mark::Inherited]));
+        changes.extend(self.marks.take_changes(&[Mark::Open, Mark::Inherited, Mark::Superseded]));
         for at in std::mem::take(&mut self.changed) {
             if let Some(partition) = self.partitions.get_mut(&at) {
                 partition.take_changes(at, now, &mut changes);

@@ -8,7 +8,7 @@ use super::pages::{PAGE_OFFSETS, offsets_of};
 use super::runs::{DeliveryMode, EarlierLocks, Run, RunState};
 use super::state::Time;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 use thalweg_types::access::Reader as Caller;
@@ -84,6 +84,9 @@ pub struct QueueValue {
     /// The earlier ids of its restored topics, the oldest first. Dead letters can name them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub origins: Vec<TopicOrigin>,
+    /// The topics in which it has lost its state, and has got a part of the saved one.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub recovering: BTreeSet<TopicId>,
 }
 
 /// A topic from which another one was restored.
@@ -132,6 +135,11 @@ pub struct Pass {
 }
 
 impl Pass {
+    /// Whether it runs a record again that the pass `redriven_in` has replaced by a copy. It does not need that copy.
+    pub fn replays(self, record: i64, redriven_in: u64) -> bool {
+        redriven_in != self.id && record >= self.start
+    }
+
     /// The pass after this one.
     pub(super) fn next(self, start: i64, now: Time) -> Pass {
         Pass { id: now.wall.as_millis().unsigned_abs().max(self.id.saturating_add(1)), start }

@@ -1,6 +1,7 @@
 //! Tests of the rules of queues. The numbers are those of Kafka's bugs that the tests rule out.
 
 mod batches;
+mod copies;
 mod dead_letters;
 mod held_retention;
 mod model;
@@ -53,6 +54,8 @@ struct World {
     log: Range<i64>,
     /// The offsets of its batches that have several records.
     batches: Vec<Range<i64>>,
+    /// Its records that redrives have written.
+    job_copies: Vec<JobCopy>,
     /// Whether workers ask for whole batches.
     whole_batches: bool,
     stored: Vec<(Vec<u8>, Option<Vec<u8>>)>,
@@ -82,6 +85,7 @@ impl World {
             records,
             log: 0..0,
             batches: Vec::new(),
+            job_copies: Vec::new(),
             whole_batches: false,
             stored,
             waiting_scan: None,
@@ -130,6 +134,12 @@ impl World {
             epoch: None,
             log_start,
             is_at_end: next == end,
+            copies: self
+                .job_copies
+                .iter()
+                .filter(|copy| (from..next).contains(&copy.offset))
+                .copied()
+                .collect(),
             batches: self
                 .batches
                 .iter()

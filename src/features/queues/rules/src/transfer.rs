@@ -8,8 +8,8 @@ use super::state::{Queue, Time, reads_own_dead_letters};
 use super::stored::{Cursor, Page, QueueChange, QueueValue, TopicOrigin};
 use std::collections::{BTreeMap, BTreeSet};
 use thalweg_types::queue::MAX_TOPICS;
-use thalweg_types::queue::settings::{PAUSED, Settings};
-use thalweg_types::{ErrorCode, Refusal, TopicId, TopicIdPartition, TopicName};
+use thalweg_types::queue::settings::{PAUSED, Settings, Start};
+use thalweg_types::{ErrorCode, PartitionId, Refusal, TopicId, TopicIdPartition, TopicName};
 
 /// The most changes in a part, besides those that each part repeats.
 const CHANGES_IN_PART: usize = 1_000;
@@ -47,6 +47,9 @@ pub struct ImportedTopic {
 pub struct QueueImport {
     saved: SavedQueue,
     topics: BTreeMap<TopicId, ImportedTopic>,
+    /// Whether the output of its finished jobs may be missing. It then only tells where the queue begins, in the
+    /// partitions that have no state yet.
+    is_ahead: bool,
 }
 
 fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
@@ -67,9 +70,14 @@ impl SavedQueue {
         }
     }
 
-    /// The state in these topics, as parts that can be imported one by one. Empty if the queue has nothing to do
-    /// with them.
+    /// Whether the queue has only settings, because no worker has named a topic yet.
+    pub fn has_no_topic(&self) -> bool {
+        self.value.as_ref().is_some_and(|value| value.topics.is_empty()) && self.cursors.is_empty()
+    }
+
+    /// The state in these topics, as parts that can be imported one by one. Empty if the queue reads only other topics.
     pub fn into_parts(self, topics: &BTreeMap<TopicId, &TopicName>) -> Vec<Vec<QueueChange>> {
+        let has_no_topic = self.has_no_topic();
         let Some(value) = self.value else { return Vec::new() };
         let is_wanted = |at: TopicIdPartition| topics.contains_key(&at.topic);
         let mut changes = Vec::new();
@@ -83,7 +91,10 @@ impl SavedQueue {
         );
         changes.retain(|(at, _)| is_wanted(*at));
         changes.sort_by_key(|(at, _)| *at);
-        if changes.is_empty() && !topics.values().any(|name| value.topics.contains_key(*name)) {
+        if changes.is_empty()
+            && !has_no_topic
+            && !topics.values().any(|name| value.topics.contains_key(*name))
+        {
             return Vec::new();
         }
 
@@ -114,6 +125,11 @@ impl ImportedTopic {
         self.name == self.source_name
     }
 
+    /// Whether the topic has stayed, and only the state of its queues may be lost.
+    fn is_itself(&self) -> bool {
+        self.id == self.source_id
+    }
+
     fn end_of(&self, at: TopicIdPartition) -> Option<i64> {
         self.ends.get(usize::try_from(at.partition.get()).ok()?).copied()
     }
@@ -121,15 +137,20 @@ impl ImportedTopic {
 
 impl QueueImport {
     /// The import of one result of [`SavedQueue::into_parts`].
-    pub fn new(part: Vec<QueueChange>, topics: Vec<ImportedTopic>) -> QueueImport {
+    pub fn new(part: Vec<QueueChange>, topics: Vec<ImportedTopic>, is_ahead: bool) -> QueueImport {
         let mut saved = SavedQueue::default();
         part.into_iter().for_each(|change| saved.replay(change));
-        QueueImport { saved, topics: topics.into_iter().map(|topic| (topic.source_id, topic)).collect() }
+        QueueImport {
+            saved,
+            topics: topics.into_iter().map(|topic| (topic.source_id, topic)).collect(),
+            is_ahead,
+        }
     }
 
     /// Whether a queue that does not exist is created. One that has only written dead letters to the topics is not.
     pub fn creates_queue(&self) -> bool {
-        self.read_topics().next().is_some() || self.partitions().next().is_some()
+        let is_for_any_topic = self.saved.has_no_topic() && !self.topics.is_empty();
+        is_for_any_topic || self.read_topics().next().is_some() || self.partitions().next().is_some()
     }
 
     /// The topics that the saved queue has read, and that keep their names. It does not read a copy under another name
@@ -139,11 +160,20 @@ impl QueueImport {
         self.topics.values().filter(move |topic| topic.keeps_name() && has_read(&topic.name))
     }
 
+    /// The offset below which the saved state of a partition holds.
+    fn end_of(&self, source: TopicIdPartition) -> Option<i64> {
+        let end = self.topics.get(&source.topic)?.end_of(source)?;
+        if !self.is_ahead {
+            return Some(end);
+        }
+        Some(end.min(self.saved.cursors.get(&source)?.pass.start))
+    }
+
     /// The restored partitions that get a cursor, each with the saved partition and that cursor.
     fn partitions(&self) -> impl Iterator<Item = (TopicIdPartition, TopicIdPartition, Cursor)> {
         self.saved.cursors.iter().filter_map(|(source, saved)| {
             let topic = self.topics.get(&source.topic)?;
-            let end = topic.end_of(*source)?;
+            let end = self.end_of(*source)?;
             let mut cursor = *saved;
             // A partial point lacks records that the queue had scanned. New records get their offsets.
             if cursor.next > end {
@@ -171,7 +201,7 @@ impl Queue {
     /// The value that the queue has after an import. `is_new`: the import creates the queue. `room` is the number of
     /// partitions that it may add.
     ///
-    /// A queue that serves other topics keeps its settings. Otherwise it gets the saved ones, but stays paused.
+    /// A queue that serves other topics keeps its settings. Otherwise it gets the saved ones, and a pause stays.
     ///
     /// Errors: `POLICY_VIOLATION`.
     pub fn imported_value(
@@ -182,8 +212,9 @@ impl Queue {
     ) -> Result<QueueValue, Refusal> {
         let mut value = self.value.clone();
         let Some(saved) = &import.saved.value else { return Ok(value) };
-        if is_new || (self.served_topics().next().is_none() && import.read_topics().next().is_some()) {
-            value = QueueValue { topics: value.topics, origins: value.origins, ..saved.clone() };
+        if is_new || self.takes_saved_settings(import) {
+            let QueueValue { topics, origins, recovering, .. } = value;
+            value = QueueValue { topics, origins, recovering, ..saved.clone() };
             if self.settings.is_paused {
                 value.overrides.insert(PAUSED.to_owned(), true.to_string());
             }
@@ -194,8 +225,13 @@ impl Queue {
             value.topics.insert(topic.name.clone(), count.map(|count| (topic.id, count)));
         }
         // A copy under another name needs them when it is restored under the old one.
-        let with_state = BTreeSet::from_iter(import.partitions().map(|(at, ..)| at.topic));
+        let mut with_state = BTreeSet::from_iter(import.partitions().map(|(at, ..)| at.topic));
+        with_state.extend(import.read_topics().map(|topic| topic.id));
         for topic in import.topics.values().filter(|topic| with_state.contains(&topic.id)) {
+            if topic.is_itself() {
+                value.recovering.insert(topic.id);
+                continue;
+            }
             value.origins.retain(|origin| origin.topic != topic.id);
             value.origins.extend(import.origins_of(topic));
         }
@@ -212,6 +248,21 @@ impl Queue {
         Ok(value)
     }
 
+    /// Whether the queue has kept its state in a topic, although its shard may have lost records. It then takes no
+    /// saved state there.
+    pub fn has_survived_in(&self, topic: &ImportedTopic) -> bool {
+        topic.is_itself() && self.has_state_of(topic.id) && !self.value.recovering.contains(&topic.id)
+    }
+
+    fn takes_saved_settings(&self, import: &QueueImport) -> bool {
+        let Some(topic) = import.read_topics().next() else { return false };
+        if import.is_ahead && self.has_state_of(topic.id) {
+            return false;
+        }
+        // The workers of a lost queue create it again, and it serves its untiered topics at once.
+        self.served_topics().next().is_none() || (topic.is_itself() && self.value.overrides.is_empty())
+    }
+
     /// Applies an import with the result of [`imported_value`](Self::imported_value). It can be repeated, and leaves
     /// out the partitions in which the queue has come further.
     pub fn import(&mut self, import: &QueueImport, value: QueueValue, now: Time) {
@@ -220,7 +271,8 @@ impl Queue {
         self.configure(value, now);
         let mut passed = BTreeSet::new();
         for (at, source, cursor) in import.partitions() {
-            if self.partitions.entry(at).or_default().has_passed(&cursor) {
+            let own = self.partitions.entry(at).or_default();
+            if own.has_passed(&cursor) || (import.is_ahead && own.cursor.is_some()) {
                 passed.insert(source);
                 continue;
             }
@@ -228,19 +280,44 @@ impl Queue {
             self.change(at, now, |partition, step| partition.import(cursor, pages, &saved_settings, step));
         }
 
+        // Such an import has only its dead-letter topic left, of which the queue knows more.
+        let is_for_survivor =
+            import.read_topics().next().is_none() && import.topics.values().all(ImportedTopic::is_itself);
         let mut saved_marks = Marks::default();
         for (key, word) in &import.saved.marks {
             saved_marks.replay(*key, Some(*word));
             if let Some(topic) = import.topics.get(&key.partition().topic)
-                && let Some(end) = topic.end_of(key.partition())
+                && let Some(end) = import.end_of(key.partition())
                 && !passed.contains(&key.partition())
+                && !is_for_survivor
             {
                 self.marks.import(key.in_topic(topic.id), *word, end);
             }
         }
         // Jobs that were redriven after the state was saved are dead again, so a redrive must read their letters.
-        if import.read_topics().next().is_some() {
+        if !import.is_ahead && import.read_topics().next().is_some() {
             self.marks.lower_handled_floors(&saved_marks);
+        }
+    }
+
+    /// Applies the queue's start position to a restored topic of which it has got no saved state. Unlike those of a new
+    /// topic, its records are older than the queue. `room` is the number of partitions that it may add.
+    pub fn start_in_restored(&mut self, topic: &ImportedTopic, room: usize, now: Time) {
+        let has_saved_state = self.value.origins.iter().any(|origin| origin.topic == topic.id);
+        let Some(first_seen) = self.value.topics.get_mut(&topic.name) else { return };
+        if has_saved_state || first_seen.is_some_and(|(id, _)| id == topic.id) {
+            return;
+        }
+        *first_seen = Some((topic.id, i32::try_from(topic.ends.len()).unwrap_or(i32::MAX)));
+        self.is_value_changed = true;
+        if self.settings.start != Start::Latest {
+            return;
+        }
+        // The first scan would come too late for the records that are written right after the restore.
+        for (index, end) in (0..).zip(&topic.ends).take(room) {
+            let at = TopicIdPartition { topic: topic.id, partition: PartitionId(index) };
+            self.partitions.entry(at).or_default();
+            self.reset(at, *end, now);
         }
     }
 
@@ -254,10 +331,12 @@ impl Queue {
 }
 
 impl Partition {
-    /// Whether workers have worked here since the import of this cursor.
+    /// Whether workers have worked here, or the queue was reset, since it had this cursor.
     fn has_passed(&self, imported: &Cursor) -> bool {
         self.cursor.is_some_and(|own| {
-            own.delivered_end > imported.delivered_end || own.totals.accepted > imported.totals.accepted
+            own.pass.id > imported.pass.id
+                || own.delivered_end > imported.delivered_end
+                || own.totals.accepted > imported.totals.accepted
         })
     }
 

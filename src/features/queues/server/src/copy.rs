@@ -2,7 +2,7 @@
 //! readers.
 
 use thalweg_proto::v1;
-use thalweg_queue_rules::{Pass, Place};
+use thalweg_queue_rules::Place;
 use thalweg_types::batch::{BatchHeader, RecordView};
 use thalweg_types::message_id::{self, ID_HEADER, STORED_AT_HEADER, STORED_ID_HEADER};
 use thalweg_types::queue::REDRIVE_HEADER;
@@ -30,7 +30,7 @@ pub struct Origin<'a> {
     pub record: Place,
     /// The offset of the job's first record. It is earlier than `record` if that is a copy too.
     pub first_offset: i64,
-    /// The id of the queue's [`Pass`] at the redrive.
+    /// The id of the queue's pass at the redrive.
     pub pass_id: u64,
     /// Whether the topic was compacted at the redrive, so that the copy may have removed that record.
     pub is_compacted: bool,
@@ -60,11 +60,6 @@ impl<'a> Origin<'a> {
             pass_id: text(stored, PASS_HEADER).and_then(|id| id.parse().ok()).unwrap_or(0),
             is_compacted: text(stored, COMPACTED_HEADER).is_some(),
         })
-    }
-
-    /// Whether a pass runs the job's record again, and so does not need the copy.
-    pub fn is_replayed_by(&self, pass: Pass) -> bool {
-        self.pass_id != pass.id && self.record.offset >= pass.start
     }
 }
 

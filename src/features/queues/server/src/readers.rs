@@ -113,23 +113,10 @@ impl Readers {
 
     /// The readers of a topic. An empty name stands for any topic.
     async fn list(&self, kind: GroupKind, topic: &str) -> Listed {
-        let mut readers = BTreeSet::new();
         if !self.may_have_readers().await? {
-            return Ok(readers);
+            return Ok(BTreeSet::new());
         }
-        let request =
-            v1::ListGroupsRequest { topic: topic.to_owned(), kinds: vec![kind.into()], ..Default::default() };
-        let call = |shards: Vec<i32>| {
-            Call::ListGroups(ListShardGroupsRequest { shards, request: Some(request.clone()) })
-        };
-        let listed = self.coordinators.list(&caller(), OFFSETS_TOPIC, false, &call).await?;
-        for reply in listed.replies {
-            let Reply::ListGroups(answer) = reply else { return Err(unexpected_reply()) };
-            for group in &answer.groups {
-                readers.insert(GroupId::of_any_protocol(&group.group_id).map_err(|_| unexpected_reply())?);
-            }
-        }
-        Ok(readers)
+        list(&*self.coordinators, kind, topic).await
     }
 
     /// Whether the cluster has ever had a coordinator.
@@ -186,6 +173,23 @@ impl Readers {
         let committed = answer.offsets.iter().filter(|committed| committed.offset >= 0);
         Ok(committed.map(|committed| (committed.partition, committed.offset)).collect())
     }
+}
+
+/// Asks all coordinators for the readers of a topic. An empty name stands for any topic.
+pub async fn list(coordinators: &dyn Coordinators, kind: GroupKind, topic: &str) -> Listed {
+    let request =
+        v1::ListGroupsRequest { topic: topic.to_owned(), kinds: vec![kind.into()], ..Default::default() };
+    let call = |shards: Vec<i32>| {
+        Call::ListGroups(ListShardGroupsRequest { shards, request: Some(request.clone()) })
+    };
+    let mut readers = BTreeSet::new();
+    for reply in coordinators.list(&caller(), OFFSETS_TOPIC, false, &call).await?.replies {
+        let Reply::ListGroups(answer) = reply else { return Err(unexpected_reply()) };
+        for group in &answer.groups {
+            readers.insert(GroupId::of_any_protocol(&group.group_id).map_err(|_| unexpected_reply())?);
+        }
+    }
+    Ok(readers)
 }
 
 fn caller() -> Caller {

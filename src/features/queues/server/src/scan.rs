@@ -13,7 +13,7 @@ use thalweg_cluster_logs::logs::{
     ReadSource,
 };
 use thalweg_proto::internal::v1::scan_request::From as Start;
-use thalweg_proto::internal::v1::{InheritedCopy, ScanRequest, ScanResponse, ScannedBatch, ScannedRecords};
+use thalweg_proto::internal::v1::{JobCopy, ScanRequest, ScanResponse, ScannedBatch, ScannedRecords};
 use thalweg_proto::{ApiError, Detail};
 use thalweg_queue_rules::Pass;
 use thalweg_runtime::blocking;
@@ -158,7 +158,6 @@ impl Queues {
             let broker = Caller::of_broker(self.context.until(deadline));
             sieve.finish(&mut response, &self.selector, &broker).await?;
         }
-        leave_out_replayed(&mut response);
         response.records.dedup_by(|next, last| merge(last, next));
         Ok(response)
     }
@@ -279,14 +278,16 @@ fn list_records(
                 if origin.queue == request.group_id {
                     // Below feature level 20, a server may have written the copy without its pass.
                     let has_pass = batch.header.attributes.is_for_one_queue();
-                    is_replayed = has_pass && origin.is_replayed_by(pass);
-                    if has_pass && origin.record.offset < pass.start {
-                        let first_offset = origin.first_offset;
-                        response.inherited_copies.push(InheritedCopy { offset: start.get(), first_offset });
+                    is_replayed = has_pass && pass.replays(origin.record.offset, origin.pass_id);
+                    if has_pass {
+                        response.copies.push(JobCopy {
+                            offset: start.get(),
+                            record_offset: origin.record.offset,
+                            first_offset: origin.first_offset,
+                            pass_id: origin.pass_id,
+                        });
                     }
-                    if is_replayed {
-                        response.replayed_offsets.push(start.get());
-                    } else {
+                    if !is_replayed {
                         response.replaced_offsets.push(origin.record.offset);
                     }
                 } else if rules.has_had(&origin) {
@@ -333,14 +334,6 @@ fn list_records(
     response.last_leader_epoch = batches.last_epoch.map(LeaderEpoch::get);
     response.is_at_end = batches.next_offset >= isolation_of(request).end(&batches.ends);
     Ok(())
-}
-
-/// Removes the replayed copies from the records. Those that the filter has skipped are not reported, because their
-/// originals do not run either.
-fn leave_out_replayed(response: &mut ScanResponse) {
-    let replayed = std::mem::take(&mut response.replayed_offsets);
-    let left_out = response.records.extract_if(.., |listed| replayed.binary_search(&listed.offset).is_ok());
-    response.replayed_offsets = left_out.map(|listed| listed.offset).collect();
 }
 
 /// Adds `next` to `last` if it directly follows, with the same key and tenant, and a similar timestamp and size.

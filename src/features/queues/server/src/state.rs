@@ -1,15 +1,16 @@
 //! Exports and imports the state of queues: their settings, their progress and their dead jobs.
 
-use crate::Queues;
+use crate::{Queues, readers};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::internal::v1::{ImportQueue, ImportedTopic, SavedQueueRecord};
+use thalweg_proto::v1::GroupKind;
 use thalweg_queue_rules::{QueueChange, QueueRecord, SavedQueue};
 use thalweg_state_transfer::{
-    Cut, Import, Mode, Parts, TopicCopy, TopicState, caller, malformed_part, replay, shards,
+    Cut, Import, Mode, Parts, TopicCopy, TopicOfRecord, TopicState, caller, malformed_part, replay, shards,
 };
 use thalweg_types::group::GroupId;
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
@@ -42,6 +43,9 @@ impl TopicState for Queues {
     fn import<'a>(&'a self, part: Bytes, import: Import<'a>) -> CallFuture<'a, ()> {
         Box::pin(async move {
             let (id, saved) = decode(part)?;
+            if saved.has_no_topic() && !import.is_whole {
+                return Ok(());
+            }
             let parts = saved.into_parts(&source_names(import.topics));
             if parts.is_empty()
                 || !import.readers.map_or(Ok(true), |readers| readers.has_queue(id.as_str()))?
@@ -54,6 +58,8 @@ impl TopicState for Queues {
                     topics: import.topics.iter().map(imported).collect(),
                     metadata_version: self.context.metadata.image().version().get(),
                     validate_only: import.mode == Mode::Check,
+                    is_ahead: import.is_ahead,
+                    is_end: false,
                 };
                 self.ask(&caller(), id.as_str(), Step::Import(request)).await.map_err(|error| {
                     let message = format!("the queue {id} cannot get its state: {}", error.message);
@@ -61,6 +67,33 @@ impl TopicState for Queues {
                 })?;
             }
             Ok(())
+        })
+    }
+
+    /// A queue without saved state can wait for a topic too, for example if it is younger than the cut.
+    fn end_import<'a>(&'a self, topics: &'a [TopicCopy]) -> CallFuture<'a, ()> {
+        Box::pin(async move {
+            if topics.is_empty() || self.context.metadata.image().topic(OFFSETS_TOPIC).is_none() {
+                return Ok(());
+            }
+            for id in readers::list(&*self.coordinators, GroupKind::Queue, "").await? {
+                let request = ImportQueue {
+                    topics: topics.iter().map(imported).collect(),
+                    metadata_version: self.context.metadata.image().version().get(),
+                    is_end: true,
+                    ..ImportQueue::default()
+                };
+                self.ask(&caller(), id.as_str(), Step::Import(request)).await?;
+            }
+            Ok(())
+        })
+    }
+
+    /// A page has the reasons of dead jobs, which can quote their records. A cursor without its pages would skip jobs.
+    fn topic_of_record(&self) -> Option<TopicOfRecord> {
+        Some(|record| match QueueRecord::decode(record.key?, None).ok()?.change {
+            QueueChange::Page(at, ..) | QueueChange::Cursor(at, _) => Some(at.topic),
+            _ => None,
         })
     }
 }

@@ -1,24 +1,29 @@
-//! Brings back the offsets that `__consumer_offsets` has lost, and reports topics whose groups still wait.
+//! Brings back the offsets, filters and queues that `__consumer_offsets` has lost, and reports topics whose groups
+//! still wait.
 
 use super::{Choice, SourceTopic, TopicOffsets, import, is_permanent, plan};
 use crate::backup::{describe, load_description};
+use crate::saved_state::{StateImport, StateTarget};
 use crate::watch::task_spec;
 use crate::{AT_ONCE, Tiering, api_error, count};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::local::partitions::{BrokerTier, Work};
 use thalweg_cluster_tasks::Demand;
 use thalweg_metadata::tier::TierChange;
 use thalweg_metadata::{MetadataImage, TopicImage};
+use thalweg_object_store::offsets_plan::choose_states;
 use thalweg_object_store::topics::SavedTopic;
 use thalweg_object_store::{Folder, Manifest};
 use thalweg_offset_import::ImportRule;
 use thalweg_proto::ApiError;
+use thalweg_state_transfer::{ChosenReaders, Mode, StateKind, TopicCopy};
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
 use thalweg_types::shard::shard_of;
 use thalweg_types::tier::TierState;
-use thalweg_types::{ErrorCode, PartitionId};
+use thalweg_types::{ErrorCode, Offset, PartitionId, TopicId};
 
 const RECOVERING: Work = Work {
     name: "lost offsets",
@@ -95,6 +100,7 @@ async fn recover_topics(
     }
     let sources = Vec::from_iter(stored.iter().map(StoredTopic::source));
     let planned = plan(tier, tier.owner(), &sources, Choice::default()).await.map_err(api_error)?;
+    import_lost(tiering, tier, image, &stored, &planned.topics).await?;
     let mut done = Vec::new();
     for (StoredTopic { topic, .. }, offsets) in stored.iter().zip(planned.topics) {
         match commit_lost(tiering, image, topic, offsets).await {
@@ -109,6 +115,66 @@ async fn recover_topics(
     result
 }
 
+/// Imports the queues and the filters of the shards that have lost records. `planned` has the offsets of each topic.
+async fn import_lost(
+    tiering: &Tiering,
+    tier: &BrokerTier,
+    image: &MetadataImage,
+    stored: &[StoredTopic],
+    planned: &[TopicOffsets],
+) -> Result<(), ApiError> {
+    let owner = tier.owner();
+    let sources = Vec::from_iter(stored.iter().map(StoredTopic::source));
+    let states =
+        choose_states(tier.objects(), tier.reads(), owner, &sources, None).await.map_err(api_error)?;
+    let targets = stored.iter().zip(&states).map(|(stored, states)| StateTarget {
+        owner,
+        states,
+        topic: stored.as_copy(),
+    });
+    let topics =
+        stored.iter().zip(planned).map(|(stored, offsets)| (stored.topic.id, (&*stored.topic, offsets)));
+    let import = StateImport {
+        tiering,
+        tier,
+        targets: targets.collect(),
+        readers: &LostReaders { image, topics: topics.collect() },
+        mode: Mode::Apply,
+        is_whole: true,
+        takes_newest: false,
+        skips_conflicts: true,
+    };
+    import.run(StateKind::Groups).await?;
+    import.run(StateKind::Queues).await?;
+    tracing::warn!(
+        topics = stored.len(),
+        "lost queues have got their saved state, and repeat their later jobs"
+    );
+    Ok(())
+}
+
+/// Whether the shard of a group or queue has lost records, and waits for their return in a topic.
+fn waits(image: &MetadataImage, topic: &TopicImage, id: &str) -> bool {
+    let shards = image.topic(OFFSETS_TOPIC).map_or(0, |shards| count(shards.partitions.len()));
+    image.offsets_wait(topic, shard_of(id, shards)).is_some()
+}
+
+struct LostReaders<'a> {
+    image: &'a MetadataImage,
+    topics: BTreeMap<TopicId, (&'a TopicImage, &'a TopicOffsets)>,
+}
+
+impl ChosenReaders for LostReaders<'_> {
+    fn offset_of_group(&self, id: &str, topic: &TopicCopy, partition: PartitionId) -> Option<Offset> {
+        let (topic, offsets) = self.topics.get(&topic.id)?;
+        if waits(self.image, topic, id) { offsets.offset_of(id, partition) } else { None }
+    }
+
+    fn has_queue(&self, id: &str) -> Result<bool, ApiError> {
+        Ok(self.topics.values().any(|(topic, _)| waits(self.image, topic, id)))
+    }
+}
+
 /// Commits the offsets of the groups whose shards have lost records.
 async fn commit_lost(
     tiering: &Tiering,
@@ -116,8 +182,7 @@ async fn commit_lost(
     topic: &TopicImage,
     mut offsets: TopicOffsets,
 ) -> Result<(), ApiError> {
-    let shards = image.topic(OFFSETS_TOPIC).map_or(0, |shards| count(shards.partitions.len()));
-    offsets.groups.retain(|group, _| image.offsets_wait(topic, shard_of(group.as_str(), shards)).is_some());
+    offsets.groups.retain(|group, _| waits(image, topic, group.as_str()));
     let failed = import(tiering, topic, &offsets, ImportRule::Awaited).await;
     if let Some((group, error)) = failed.iter().find(|(_, error)| !is_permanent(error)) {
         return Err(ApiError::new(
@@ -156,6 +221,16 @@ impl StoredTopic {
             saved: saved.unwrap_or_else(|| describe(topic)),
             manifests,
         })
+    }
+
+    fn as_copy(&self) -> TopicCopy {
+        TopicCopy {
+            source_name: self.topic.name.clone(),
+            source_id: self.topic.id,
+            name: self.topic.name.clone(),
+            id: self.topic.id,
+            ends: self.manifests.iter().map(Manifest::end).collect(),
+        }
     }
 
     fn source(&self) -> SourceTopic<'_> {

@@ -36,6 +36,7 @@ impl Restore<'_> {
 
         self.progress.begin("restoring queues and delayed records", 0);
         self.import_state(&plan.topics, &OF_READERS_AND_WRITERS, Mode::Apply).await?;
+        self.end_import(&plan.topics).await?;
 
         // This lets the consumers start, so the topics to which they write must exist by now.
         self.progress.begin("restoring the offsets of groups", plan.topics.len());

@@ -2,15 +2,14 @@
 
 use super::Restore;
 use super::topic::{Stage, TopicPlan};
-use crate::api_error;
+use crate::saved_state::{StateImport, StateTarget};
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use thalweg_object_store::offsets_plan::ChosenStates;
-use thalweg_object_store::state::{PartsObject, SavedState};
+use thalweg_object_store::Manifest;
+use thalweg_object_store::state::PartsObject;
 use thalweg_proto::ApiError;
-use thalweg_state_transfer::{ChosenReaders, Import, Mode, StateKind, TopicCopy};
+use thalweg_state_transfer::{ChosenReaders, Mode, StateKind, TopicCopy};
 use thalweg_types::access::{Operation, Resource};
-use thalweg_types::{ErrorCode, Offset, PartitionId, Timestamp, TopicId};
+use thalweg_types::{Offset, PartitionId, Timestamp, TopicId};
 
 /// The kinds that a topic gets after its creation. It needs its deny rules and schemas before.
 pub(super) const OF_READERS_AND_WRITERS: [StateKind; 3] =
@@ -32,28 +31,28 @@ impl Restore<'_> {
         let is_due = |topic: &&TopicPlan| (is_for_all || topic.stage != Stage::Finished) && !topic.is_own();
         let unfinished = topics.iter().filter(is_due);
         let readers = Readers { restore: self, topics: unfinished.map(|topic| (topic.id, topic)).collect() };
+        let import = StateImport {
+            tiering: self.tiering,
+            tier: self.tier,
+            targets: readers.topics.values().map(|topic| topic.target()).collect(),
+            readers: &readers,
+            mode,
+            is_whole: self.request.all,
+            takes_newest: self.request.newest_offsets,
+            skips_conflicts: false,
+        };
         for kind in kinds {
-            let mut by_state: Vec<(&str, &Arc<SavedState>, Vec<TopicCopy>)> = Vec::new();
-            for topic in readers.topics.values() {
-                let Some((state, copy)) = self.source_of(topic, *kind) else { continue };
-                match by_state.iter_mut().find(|(_, other, _)| Arc::ptr_eq(other, state)) {
-                    Some((_, _, copies)) => copies.push(copy),
-                    None => by_state.push((&topic.source.owner, state, vec![copy])),
-                }
-            }
-            for (owner, state, copies) in by_state {
-                let import =
-                    Import { topics: &copies, mode, is_whole: self.request.all, readers: Some(&readers) };
-                self.import_kind(owner, state, *kind, import).await?;
-            }
+            import.run(*kind).await?;
         }
         Ok(())
     }
 
     /// Says so if the topic's state does not fit its records, or the offsets of its groups.
     pub(super) fn warning_of_state(&self, topic: &TopicPlan) -> Option<String> {
-        let newest =
-            topic.states.newest.as_ref().filter(|_| topic.stage != Stage::Finished && !topic.is_own())?;
+        if topic.stage == Stage::Finished || topic.is_own() {
+            return None;
+        }
+        let newest = topic.states.newest.as_ref()?;
         let has_progress = |object: &PartsObject| PROGRESS.iter().any(|kind| kind.name() == object.kind);
         let is_older = !self.request.newest_offsets && newest.objects.iter().any(has_progress);
         let Some(covered) = &topic.states.covered else {
@@ -78,49 +77,23 @@ impl Restore<'_> {
         })
     }
 
-    /// The state from which a topic gets one kind, and how far its offsets are valid there.
-    fn source_of<'a>(
-        &self,
-        topic: &'a TopicPlan,
-        kind: StateKind,
-    ) -> Option<(&'a Arc<SavedState>, TopicCopy)> {
-        let ChosenStates { newest, covered, .. } = &topic.states;
-        let safe = if PROGRESS.contains(&kind) && !self.request.newest_offsets { covered } else { newest };
-        // The store may lack the output of any finished job, unless it covers the state.
-        let ends = topic
-            .manifests
-            .iter()
-            .map(|manifest| if safe.is_some() { manifest.end() } else { manifest.start() });
-        let copy = TopicCopy {
-            source_name: topic.source.saved.name.clone(),
-            source_id: topic.source.id,
-            name: topic.name.clone(),
-            id: topic.id,
-            ends: ends.take(topic.partition_count).collect(),
-        };
-        Some((safe.as_ref().or(newest.as_ref())?, copy))
+    /// Tells the features that the topics have got their saved state.
+    pub(super) async fn end_import(&self, topics: &[TopicPlan]) -> Result<(), ApiError> {
+        let unfinished = topics.iter().filter(|topic| topic.stage != Stage::Finished && !topic.is_own());
+        self.tiering.states.end_import(&Vec::from_iter(unfinished.map(|topic| topic.target().topic))).await
     }
+}
 
-    async fn import_kind(
-        &self,
-        owner: &str,
-        state: &SavedState,
-        kind: StateKind,
-        import: Import<'_>,
-    ) -> Result<(), ApiError> {
-        for object in state.objects.iter().filter(|object| object.kind == kind.name()) {
-            let parts = object.load(self.tier.objects(), owner).await.map_err(|error| {
-                if !error.is_loss() {
-                    return api_error(error);
-                }
-                let message = format!("{error}; bring it back, or delete it and allow missing objects");
-                ApiError::new(ErrorCode::StorageError, message)
-            })?;
-            for part in parts {
-                self.tiering.states.of(kind).import(part, import).await?;
-            }
-        }
-        Ok(())
+impl TopicPlan {
+    fn target(&self) -> StateTarget<'_> {
+        let topic = TopicCopy {
+            source_name: self.source.saved.name.clone(),
+            source_id: self.source.id,
+            name: self.name.clone(),
+            id: self.id,
+            ends: self.manifests.iter().map(Manifest::end).take(self.partition_count).collect(),
+        };
+        StateTarget { owner: &self.source.owner, states: &self.states, topic }
     }
 }
 
@@ -131,8 +104,7 @@ struct Readers<'a> {
 
 impl ChosenReaders for Readers<'_> {
     fn offset_of_group(&self, id: &str, topic: &TopicCopy, partition: PartitionId) -> Option<Offset> {
-        let planned = &self.topics.get(&topic.id)?.offsets.groups.get(id)?.offsets;
-        planned.iter().find(|saved| saved.partition == partition.get()).map(|saved| Offset(saved.offset))
+        self.topics.get(&topic.id)?.offsets.offset_of(id, partition)
     }
 
     fn has_queue(&self, id: &str) -> Result<bool, ApiError> {

@@ -19,7 +19,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use thalweg_types::batch::{BatchIter, BatchRef, check_crc, empty_batch};
+use thalweg_types::batch::{BatchIter, BatchRef, check_crc, empty_batch, lost_batch};
 use thalweg_types::planted::{Bug, planted, safeguards_disabled};
 use thalweg_types::{LeaderEpoch, Offset, Timestamp};
 
@@ -461,7 +461,7 @@ impl SegmentRepair {
         }
         if self.next < gap_end {
             let epoch = epochs.epoch_at(self.next).unwrap_or(epoch);
-            self.append(&empty_batch(self.next, Offset(gap_end.get() - 1), epoch), Offset::ZERO)?;
+            self.append(&lost_batch(self.next, Offset(gap_end.get() - 1), epoch), Offset::ZERO)?;
         }
         self.has_dropped = true;
         Ok(Some(start..gap_end))

@@ -102,6 +102,11 @@ impl<'a> Coverage<'a> {
         Ok(topics.into_iter().map(|topic| &topic.name).chain(absent).cloned().collect())
     }
 
+    /// Whether all these topics were deleted, and are restored anyway.
+    pub fn are_revived(&self, names: &[TopicName]) -> bool {
+        names.iter().all(|name| self.revived.values().any(|revived| revived == name))
+    }
+
     /// The partitions that had records to upload, and were not looked up yet.
     fn unknown_partitions(&self, topics: &[&CheckpointTopic]) -> Vec<(TopicId, PartitionId)> {
         let mut unknown = Vec::new();

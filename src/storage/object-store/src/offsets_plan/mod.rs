@@ -18,7 +18,7 @@ use coverage::Coverage;
 use object_store::ObjectStore;
 use search::Search;
 use std::collections::{BTreeMap, BTreeSet};
-use thalweg_types::{Timestamp, TopicId, TopicName};
+use thalweg_types::{Offset, PartitionId, Timestamp, TopicId, TopicName};
 
 /// A topic whose groups are restored.
 #[derive(Debug, Clone, Copy)]
@@ -59,6 +59,14 @@ pub struct TopicOffsets {
     /// Whether the groups can be ahead of their output: no checkpoint has the topic, or the operator has
     /// chosen the newest offsets.
     pub is_unchecked: bool,
+}
+
+impl TopicOffsets {
+    /// The offset at which a group resumes in a partition.
+    pub fn offset_of(&self, group: &str, partition: PartitionId) -> Option<Offset> {
+        let planned = &self.groups.get(group)?.offsets;
+        planned.iter().find(|saved| saved.partition == partition.get()).map(|saved| Offset(saved.offset))
+    }
 }
 
 /// The planned offsets of one group in one topic.

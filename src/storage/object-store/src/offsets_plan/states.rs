@@ -16,7 +16,8 @@ const MAX_READ_STATES: usize = 2_000;
 pub struct ChosenStates {
     /// The newest one.
     pub newest: Option<Arc<SavedState>>,
-    /// The newest one whose ends the store has, in all topics. If possible, it is from before the chosen time.
+    /// The newest one whose ends the store has, in all topics, or else in all but the deleted ones. If possible, it is
+    /// from before the chosen time.
     pub covered: Option<Arc<SavedState>>,
     /// Whether a newer state than all readable ones is lost or damaged.
     pub is_damaged: bool,
@@ -36,6 +37,8 @@ pub async fn choose_states(
         vec![ChosenStates { is_damaged: folder.has_only_parts(), ..Default::default() }; sources.len()];
     let is_in_time = |state: &Arc<SavedState>| before.is_none_or(|before| state.checkpoint.taken_at < before);
     let is_final = |states: &ChosenStates| states.covered.as_ref().is_some_and(is_in_time);
+    // A deleted topic uploads no more, and the states from before its deletion do not stay.
+    let mut covered_but_for_deleted = vec![None; sources.len()];
     for id in folder.states().take(MAX_READ_STATES) {
         if chosen.iter().all(is_final) {
             break;
@@ -54,15 +57,23 @@ pub async fn choose_states(
             }
         };
         coverage.note(id.series, &state.checkpoint);
-        let is_covered = coverage.lagging_topics(id.series, &state.checkpoint).await?.is_empty();
-        for (source, states) in sources.iter().zip(&mut chosen) {
+        let lagging = coverage.lagging_topics(id.series, &state.checkpoint).await?;
+        let is_covered = lagging.is_empty();
+        for ((source, states), fallback) in sources.iter().zip(&mut chosen).zip(&mut covered_but_for_deleted)
+        {
             if state.topics.contains(&source.id) {
                 states.newest.get_or_insert_with(|| Arc::clone(&state));
+                if coverage.are_revived(&lagging) {
+                    fallback.get_or_insert_with(|| Arc::clone(&state));
+                }
                 if is_covered && (states.covered.is_none() || (is_in_time(&state) && !is_final(states))) {
                     states.covered = Some(Arc::clone(&state));
                 }
             }
         }
+    }
+    for (states, fallback) in chosen.iter_mut().zip(covered_but_for_deleted) {
+        states.covered = states.covered.take().or(fallback);
     }
     Ok(chosen)
 }

@@ -182,7 +182,11 @@ pub fn needed_losses<'a>(
     request: &'a v1::RestoreBackupRequest,
 ) -> impl Iterator<Item = &'a Loss> {
     let needed = BTreeSet::from_iter(needed_topics(point, request).map(|topic| topic.id));
-    point.losses.iter().filter(move |loss| needed.contains(&loss.topic_id))
+    let is_missing_in_whole = |loss: &Loss| {
+        let is_excepted = request.except_topics.iter().any(|name| name == loss.topic.as_str());
+        loss.is_set_aside && request.topics.is_empty() && !is_excepted
+    };
+    point.losses.iter().filter(move |loss| needed.contains(&loss.topic_id) || is_missing_in_whole(loss))
 }
 
 /// The first missing part that the restore needs.

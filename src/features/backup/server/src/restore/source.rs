@@ -135,7 +135,11 @@ impl RestoreSource {
 
     /// The kinds of state that the features import. A restore of the whole cluster brings back their logs instead.
     pub fn imported_kinds(&self) -> Vec<StateKind> {
-        let RestoreScope::Topics(chosen) = &self.spec.scope else { return Vec::new() };
+        let chosen = match &self.spec.scope {
+            RestoreScope::Cluster { with_access: true, .. } => return Vec::new(),
+            RestoreScope::Cluster { with_access: false, .. } => return vec![StateKind::DenyRules],
+            RestoreScope::Topics(chosen) => chosen,
+        };
         let is_wanted = |kind: &StateKind| match kind {
             StateKind::Groups | StateKind::Queues => self.spec.with_groups,
             // A restore that 0.11 has begun can have the registry's log among its topics.
@@ -159,7 +163,18 @@ impl RestoreSource {
         };
         let topics =
             Vec::from_iter(self.targets().iter().filter(|target| !target.saved.is_internal).map(copy));
-        backups.states.transfer(&self.imported_kinds(), self, &topics, mode).await
+        backups.states.transfer(&self.imported_kinds(), self, &topics, mode).await?;
+        if mode == Mode::Apply && matches!(self.spec.scope, RestoreScope::Topics(_)) {
+            match backups.states.end_import(&topics).await {
+                // Such a restore must also work while coordinators are down.
+                Err(error) if !self.spec.with_groups => self.note_skipped(format!(
+                    "queues may run the restored records, whatever their start position: {}",
+                    error.message
+                )),
+                ended => ended?,
+            }
+        }
+        Ok(())
     }
 
     /// Reads extents of a saved partition in their order. One that the restore leaves out has no bytes.

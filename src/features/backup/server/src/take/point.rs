@@ -1,6 +1,7 @@
 //! Takes one restore point: makes a cut, lets the leaders upload, and writes the point.
 
 use super::cut::{self, Cut};
+use super::losses::LastPoint;
 use super::upload::{UploadPlan, UploadResults};
 use super::{PartitionKey, standby};
 use crate::{Backups, peer, requires_access};
@@ -11,12 +12,12 @@ use std::time::Duration;
 use thalweg_backup_format::increment::{Increment, Wanted, next_merge};
 use thalweg_backup_format::select::storage_error;
 use thalweg_backup_format::{
-    Loss, Merged, ObjectSizes, Point, PointId, PointKey, SavedPartition, SavedTopic, Series, repack, retried,
+    Merged, ObjectSizes, Point, PointId, PointKey, SavedPartition, SavedTopic, Series, repack, retried,
 };
 use thalweg_metadata::backup::{BackupChange, RestoreScope};
 use thalweg_metadata::{MetadataImage, TopicImage};
 use thalweg_proto::ApiError;
-use thalweg_types::{BrokerId, ErrorCode, MetadataVersion, Offset, PartitionId, TopicId};
+use thalweg_types::{BrokerId, ErrorCode, MetadataVersion, PartitionId, TopicId};
 
 /// The pauses between the attempts to get a complete point. Together they outlast an election.
 const RETRY_PAUSES: [Duration; 4] =
@@ -77,8 +78,11 @@ pub async fn take(backups: &Backups, uploaded: &AtomicU64, accept_losses: bool) 
     if let Some((_, parent)) = continued {
         note_gaps(&mut point, parent);
     }
-    if let Some(last) = last.filter(|_| !accept_losses) {
-        point.losses.extend(last.point.losses.iter().cloned());
+    if let Some(last) = last {
+        point.losses.extend(last.lost_partitions(&cut.after));
+        if !accept_losses {
+            point.losses.extend(last.lasting_losses(&point));
+        }
     }
     if let Err(error) = repack::repack(&series, id, &mut point, &sizes).await {
         tracing::warn!(%error, "deleted records stay in the objects of the backup until the next point");
@@ -92,27 +96,6 @@ pub async fn take(backups: &Backups, uploaded: &AtomicU64, accept_losses: bool) 
         tracing::warn!(%error, point = %id, "the restore point is saved, but the metadata does not have its time");
     }
     Ok(Taken { series, key, point, pause })
-}
-
-/// The cluster's newest point, with which the logs are compared. It is the parent, unless a new series begins.
-#[derive(Clone, Copy)]
-struct LastPoint<'a> {
-    id: PointId,
-    point: &'a Point,
-    /// The newest complete point of its series.
-    complete: Option<PointId>,
-}
-
-impl<'a> LastPoint<'a> {
-    async fn of(series: &Series, key: PointKey, point: &'a Point) -> Result<LastPoint<'a>, ApiError> {
-        let keys = if key.is_complete {
-            vec![key]
-        } else {
-            retried(|| series.points()).await.map_err(storage_error)?
-        };
-        let complete = keys.iter().rfind(|one| one.is_complete && one.id <= key.id).map(|one| one.id);
-        Ok(LastPoint { id: key.id, point, complete })
-    }
 }
 
 /// Whether a restore of the whole cluster runs. A point would lack all its topics.
@@ -277,8 +260,11 @@ impl Attempts<'_> {
                 (_, Some((_, true)), None) => Err("its leader has not uploaded it".to_owned()),
                 (_, Some((increment, false)), None) => Ok(increment.complete(None)),
                 (_, Some((increment, _)), Some(Ok(uploaded))) => {
-                    let lost = uploaded.lost_from.zip(in_last(topic, index));
-                    losses.extend(lost.and_then(|(from, before)| self.loss(topic, index, from, before)));
+                    if let Some(compared) = self.last
+                        && let Some(before) = last.get(&topic.id)
+                    {
+                        losses.extend(compared.lost_records(before, index, &uploaded));
+                    }
                     Ok(increment.complete(Some(uploaded)))
                 }
             };
@@ -309,30 +295,6 @@ impl Attempts<'_> {
             merged: self.merged,
             losses,
         }
-    }
-
-    /// The committed records that the last point has of a partition from an offset on, if there are any.
-    fn loss(
-        &self,
-        topic: &TopicImage,
-        partition: PartitionId,
-        from: Offset,
-        before: &SavedPartition,
-    ) -> Option<Loss> {
-        let last = self.last?;
-        // The points have been partial since the partition went offline, and a restore prefers a complete one.
-        let point = last.complete.filter(|_| before.missing.is_some()).unwrap_or(last.id);
-        let first = from.max(before.start);
-        let end = before.committed?.end.min(before.end);
-        (first < end).then(|| Loss {
-            topic: topic.name.clone(),
-            topic_id: topic.id,
-            partition,
-            first,
-            end,
-            point,
-            partial_point: Some(last.id).filter(|id| *id != point),
-        })
     }
 
     /// Runs the upload of one broker to its end.

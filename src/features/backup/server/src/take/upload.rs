@@ -5,6 +5,7 @@ use super::{PartitionKey, TakeCounts, losses};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use thalweg_backup_format::increment::{Uploaded, Wanted};
@@ -22,6 +23,8 @@ use thalweg_types::{ErrorCode, LeaderEpoch, Offset, TopicId};
 const READ_BYTES: usize = 1 << 20;
 /// How often an upload begins again because retention has deleted the records that it was reading.
 const MAX_RESTARTS: usize = 5;
+/// The most ranges of dropped records that one upload reports.
+const MAX_DROPPED_RANGES: usize = 100;
 
 /// What a broker must upload.
 #[derive(Debug, Serialize, Deserialize)]
@@ -81,7 +84,13 @@ pub async fn run(
     let (compacted, others): (Vec<_>, Vec<_>) = plan.partitions.iter().partition(|(at, _)| is_compacted(at));
     let series = Series { store, cluster_id: plan.cluster_id.clone(), first: plan.series };
     let writer = ObjectWriter::new(series, plan.point);
-    let mut uploader = Uploader { writer, counters, saved_topics: plan.saved_topics.as_ref(), filter: None };
+    let mut uploader = Uploader {
+        writer,
+        counters,
+        saved_topics: plan.saved_topics.as_ref(),
+        filter: None,
+        dropped: Vec::new(),
+    };
     let mut results = UploadResults::new();
     // The next compaction replaces the extents of its log, and then all others must leave their objects.
     for partitions in [others, compacted] {
@@ -110,6 +119,8 @@ struct Uploader<'a> {
     saved_topics: Option<&'a BTreeSet<TopicId>>,
     /// The filter for the log that is being uploaded.
     filter: Option<TopicFilter<'a>>,
+    /// The uploaded offsets of that log whose records it has dropped.
+    dropped: Vec<Range<Offset>>,
 }
 
 /// Leaves the records of the topics that are not saved out of an internal topic.
@@ -167,6 +178,7 @@ impl Uploader<'_> {
         }
         uploaded.lost_from = wanted.committed.and_then(|committed| losses::lost_from(log, committed));
         uploaded.content = self.filter.take().map(|filter| filter.content);
+        uploaded.dropped = std::mem::take(&mut self.dropped);
         Ok(uploaded)
     }
 
@@ -253,6 +265,7 @@ impl Uploader<'_> {
         let mut extents = Vec::new();
         let mut pending = Pending::at(from);
         let mut next = from;
+        self.dropped.clear();
         while next < log.end {
             if let Some(error) = self.writer.failure() {
                 return Err(ApiError::new(ErrorCode::StorageError, error.to_string()));
@@ -269,6 +282,9 @@ impl Uploader<'_> {
             if has_gap && after.is_some_and(|after| may_be_compacted(log, after)) {
                 return Ok(None);
             }
+            let lost = headers.iter().filter(|header| header.stands_for_lost_records());
+            self.dropped.extend(lost.map(|header| header.base_offset.max(from)..header.next_offset()));
+            self.dropped.truncate(MAX_DROPPED_RANGES);
             let whole = read.slice(..headers.iter().map(BatchHeader::size).sum::<usize>());
             let pieces = self.saved_form(&whole, next).map_err(|error| {
                 ApiError::new(

@@ -16,7 +16,7 @@ fn dead_letter(offset: i64) -> Place {
 
 impl World {
     /// A queue whose records are all dead and copied.
-    fn with_dead_letters(count: i64) -> World {
+    pub(super) fn with_dead_letters(count: i64) -> World {
         let mut world = World::new(&[]);
         world.configure(&[(DEAD_LETTER_TOPIC, "failed")]).unwrap();
         world.append(vec![None; count as usize]);
@@ -25,7 +25,7 @@ impl World {
     }
 
     /// Delivers all records, settles each by itself, and copies the dead ones.
-    fn deliver_all(&mut self, outcome: Outcome<'_>) {
+    pub(super) fn deliver_all(&mut self, outcome: Outcome<'_>) {
         loop {
             let (lock, offsets) = self.offsets(1, 1_000);
             if offsets.is_empty() {
@@ -43,12 +43,12 @@ impl World {
     }
 
     /// Writes the changes, and lets another coordinator load the queue and look at the log.
-    fn reload(&mut self) {
+    pub(super) fn reload(&mut self) {
         self.run();
         self.fail_over();
     }
 
-    fn fates(&self, offsets: Range<i64>) -> Vec<Fate> {
+    pub(super) fn fates(&self, offsets: Range<i64>) -> Vec<Fate> {
         offsets.map(|offset| self.queue.fate(record(offset))).collect()
     }
 }
@@ -198,4 +198,28 @@ fn a_scan_ends_a_claimed_record_when_it_finds_its_copy() {
     world.reload();
     assert_eq!(world.fates(0..2), [Fate::Ended, Fate::Dead]);
     assert!(!world.queue.is_claimed(record(0)));
+}
+
+#[test]
+fn only_a_queue_that_has_lost_its_state_takes_the_saved_one_of_the_same_topic() {
+    let saved = World::with_dead_letters(2);
+    let part =
+        saved.stored.iter().map(|(key, value)| QueueRecord::decode(key, value.as_deref()).unwrap().change);
+    let jobs = name("jobs");
+    let topic = ImportedTopic {
+        source_name: jobs.clone(),
+        source_id: AT.topic,
+        name: jobs,
+        id: AT.topic,
+        ends: vec![2],
+    };
+    assert!(saved.queue.has_survived_in(&topic));
+
+    let import = QueueImport::new(part.collect(), vec![topic.clone()], false);
+    let mut queue = Queue::new(false);
+    queue.import(&import, queue.imported_value(&import, false, 10).unwrap(), saved.now);
+    assert_eq!(queue.fate(record(1)), Fate::Dead);
+    assert!(!queue.has_survived_in(&topic), "further parts may follow");
+    queue.follow_topics(&Topics(Some((AT.topic, 1))), 10, saved.now);
+    assert!(queue.has_survived_in(&topic));
 }
