@@ -125,4 +125,5 @@ fn no_mirror_brings_back_a_permission_that_the_owner_of_a_topic_has_revoked() {
     follow(&first, "failback", &second, &["--topic", "t"]);
     await_text(&first.secured, &["acl", "check", "bob", "read", "t"], "denied");
     first.secured.admin(&["acl", "check", "bob", "read", "stays"]);
+    first.secured.admin(&["acl", "check", "mirror", "read", "future"]);
 }

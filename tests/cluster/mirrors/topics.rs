@@ -127,7 +127,9 @@ fn a_promoted_topic_keeps_its_own_schemas_and_outlives_its_abandoned_mirror() {
     register(&source, "stays-value", r#""string""#);
     assert!(!await_text(&copy, "schema list", "stays-value").contains("t-value"));
 
-    assert_eq!(copy.json("mirror abandon m")["deleted_topics"], serde_json::json!(["stays"]));
+    copy.ok("mirror pause m");
+    copy.command("mirror abandon m").run().refused(&["still has topic stays", "--force"]);
+    assert_eq!(copy.json("mirror abandon m --force")["deleted_topics"], serde_json::json!(["stays"]));
     assert_eq!(copy.ok("mirror list"), "no mirrors\n");
     copy.command("topic describe stays").run().refused(&["does not exist"]);
     copy.write("t", "record\n");

@@ -8,7 +8,7 @@ use std::io::Read;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use thalweg_cli_args::mirrors::{
-    AlterArgs, CreateArgs, MirrorArgs, MirrorCommand, PromoteArgs, SettingsArgs, SourceArgs,
+    AbandonArgs, AlterArgs, CreateArgs, MirrorArgs, MirrorCommand, PromoteArgs, SettingsArgs, SourceArgs,
 };
 use thalweg_cli_common::connect::{connect, refused};
 use thalweg_cli_common::error::CliError;
@@ -53,7 +53,7 @@ pub async fn run(global: &Global, args: MirrorArgs) -> Result<(), CliError> {
             admin.delete_mirror(&args.name, args.force).await.map_err(call_error)?;
             print_done(global, &args.name, "deleted")
         }
-        MirrorCommand::Abandon(args) => abandon(global, admin, args.name).await,
+        MirrorCommand::Abandon(args) => abandon(global, admin, args).await,
     }
 }
 
@@ -121,12 +121,28 @@ async fn set_paused(global: &Global, admin: &Admin, name: String, is_paused: boo
     print_done(global, &request.name, if is_paused { "paused" } else { "resumed" })
 }
 
-async fn abandon(global: &Global, admin: &Admin, name: String) -> Result<(), CliError> {
+async fn abandon(global: &Global, admin: &Admin, args: AbandonArgs) -> Result<(), CliError> {
+    use proto::MirrorState::{Mirroring, Promoted, Promoting};
+    let before = describe(admin, &args.name).await?;
+    let is_doubtful = |topic: &proto::MirrorTopic| match topic.state() {
+        Mirroring => topic.lag.is_none() || !topic.problem.is_empty() || !before.problems.is_empty(),
+        state => state != Promoted,
+    };
+    if !args.force
+        && let Some(topic) = before.topics.iter().find(|topic| is_doubtful(topic))
+    {
+        let message = format!("the mirror does not confirm that its source still has topic {}", topic.name);
+        return Err(CliError::failed(&message).with_hint("check the source, and pass --force"));
+    }
     // A running mirror would create the topics again.
-    let pause = proto::AlterMirrorRequest { name, paused: Some(true), ..Default::default() };
+    let pause = proto::AlterMirrorRequest { name: args.name, paused: Some(true), ..Default::default() };
     admin.alter_mirror(&pause).await.map_err(call_error)?;
     let mut copies = describe(admin, &pause.name).await?.topics;
-    copies.retain(|topic| topic.state() != proto::MirrorState::Promoted);
+    copies.retain(|topic| topic.state() != Promoted);
+    if let Some(topic) = copies.iter().find(|topic| topic.state() == Promoting) {
+        let message = format!("topic {} is being promoted, and the mirror is paused now", topic.name);
+        return Err(CliError::failed(&message).with_hint("resume the mirror, and finish the promotion"));
+    }
     for topic in &copies {
         admin.delete_topic(&topic.name).await.map_err(call_error)?;
     }
@@ -135,9 +151,11 @@ async fn abandon(global: &Global, admin: &Admin, name: String) -> Result<(), Cli
     match global.output {
         OutputFormat::Json => print_json(&json!({"mirror": pause.name, "deleted_topics": deleted})),
         OutputFormat::Text if deleted.is_empty() => print_done(global, &pause.name, "deleted"),
-        OutputFormat::Text => {
-            print_line(&format!("mirror {} is deleted, with its topics: {}", pause.name, deleted.join(", ")))
-        }
+        OutputFormat::Text => print_line(&format!(
+            "mirror {} is deleted, with these topics, which `thalweg topic undelete` brings back for a while: {}",
+            pause.name,
+            deleted.join(", ")
+        )),
     }
 }
 

@@ -42,7 +42,7 @@ pub enum MirrorCommand {
     /// Delete a promoted mirror and its credentials. Its topics stay
     Delete(DeleteArgs),
     /// Give up a mirror: delete the topics that it still copies, and then the mirror. Promoted topics stay
-    Abandon(NameArgs),
+    Abandon(AbandonArgs),
 }
 
 #[derive(Debug, Args)]
@@ -176,5 +176,14 @@ pub struct DeleteArgs {
     pub name: String,
     /// Also delete a mirror that has not made its Thalweg source read-only yet
     #[arg(long, env = "THALWEG_MIRROR_DELETE_FORCE", value_parser = FalseyValueParser::new())]
+    pub force: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct AbandonArgs {
+    /// Name of the mirror
+    pub name: String,
+    /// Also if the mirror is paused or has a problem, so that its source may lack the topics
+    #[arg(long, env = "THALWEG_MIRROR_ABANDON_FORCE", value_parser = FalseyValueParser::new())]
     pub force: bool,
 }

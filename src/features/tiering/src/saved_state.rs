@@ -8,7 +8,11 @@ use thalweg_object_store::offsets_plan::ChosenStates;
 use thalweg_object_store::state::SavedState;
 use thalweg_proto::ApiError;
 use thalweg_state_transfer::{ChosenReaders, Import, Mode, StateKind, TopicCopy};
-use thalweg_types::{ErrorCode, Retriable};
+use thalweg_types::ErrorCode;
+
+/// The errors of a reader whose id is taken, or whose shard is full.
+const CONFLICTS: [ErrorCode; 3] =
+    [ErrorCode::WrongGroupKind, ErrorCode::PolicyViolation, ErrorCode::Throttled];
 
 /// A topic that gets saved state.
 pub(crate) struct StateTarget<'a> {
@@ -87,12 +91,12 @@ impl StateImport<'_> {
                 if !error.is_loss() {
                     return api_error(error);
                 }
-                let message = format!("{error}; bring it back, or delete it and allow missing objects");
+                let message = format!("{error}; bring it back, or delete it to use an earlier state (a restore then needs --allow-missing)");
                 ApiError::new(ErrorCode::StorageError, message)
             })?;
             for part in parts {
                 match self.tiering.states.of(kind).import(part, import).await {
-                    Err(error) if self.skips_conflicts && error.retriable() == Retriable::No => {
+                    Err(error) if self.skips_conflicts && CONFLICTS.contains(&error.code) => {
                         tracing::error!(%error, "a group or queue does not get its saved state");
                     }
                     imported => imported?,

@@ -53,9 +53,6 @@ impl Shard {
             |id| image.topic_by_id(id).is_some_and(|topic| image.offsets_wait(topic, self.at).is_some());
         let mut topics = request.topics.iter().map(imported_topic).collect::<Result<Vec<_>, _>>()?;
         topics.retain(|topic| request.validate_only || waits(topic.id));
-        if let Some(entry) = self.queues.all.get(cx.id) {
-            topics.retain(|topic| !entry.queue.has_survived_in(topic));
-        }
         Ok(topics)
     }
 }

@@ -5,11 +5,11 @@ use crate::CHANGE_TIME;
 use crate::problem::{Findings, Problem};
 use crate::source::View;
 use crate::spec::wants_topic;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use thalweg_kafka::source::{self as wire, Code};
 use thalweg_metadata::mirror::{Mirror, MirrorChange, MirrorSpec};
 use thalweg_types::access::{
-    AccessChange, AccessRule, MAX_ACCESS_CHANGES, PatternType, Resource, ResourceType,
+    AccessChange, AccessRule, MAX_ACCESS_CHANGES, Operation, PatternType, Resource, ResourceType,
 };
 use thalweg_types::internal_topics::is_reserved;
 use tokio::time::Instant;
@@ -22,6 +22,7 @@ pub async fn copy(link: Link<'_>, view: &View) -> Result<Findings, Problem> {
     };
     let mut findings = Findings::default();
     let mut wanted = BTreeSet::new();
+    let mut of_source = Vec::new();
     let copied = copied_topics(link, view);
     let image = link.image();
     let own =
@@ -39,6 +40,7 @@ pub async fn copy(link: Link<'_>, view: &View) -> Result<Findings, Problem> {
                         .push(format!("the access rule \"{rule}\" applies only to the copied topics"));
                 }
                 wanted.extend(limited);
+                of_source.push(rule);
             }
             Err(why) if acl.is_denial => findings.problems.push(Problem::permanent(format!(
                 "no access rule that allows is copied, because one that denies cannot be: {why}"
@@ -52,13 +54,21 @@ pub async fn copy(link: Link<'_>, view: &View) -> Result<Findings, Problem> {
     }
     let Some(mirror) = image.mirrors().get(link.name) else { return Ok(findings) };
     if link.spec.is_failback && findings.problems.is_empty() {
-        remove_revoked(link, &wanted, &copied, &own).await?;
+        remove_revoked(link, &of_source, &copied, &own).await?;
     }
     let added = wanted.iter().filter(|rule| !image.access().rules().contains(rule)).map(|rule| (true, rule));
     let removed = mirror.rules.difference(&wanted).map(|rule| (false, rule));
     // Changes that take rights away come first.
     let mut changes = Vec::from_iter(added.chain(removed));
-    changes.retain(|(_, rule)| !is_of_promoted_topic(rule, mirror));
+    // A promoted topic keeps a permission that it has had through a wider rule.
+    let replaces_wider = |rule: &AccessRule| {
+        let mut wider = mirror.rules.difference(&wanted).filter(|old| !old.deny && *old != rule);
+        !rule.deny
+            && wider.any(|old| old.principal == rule.principal && grants_as_much(old, rule, &rule.name))
+    };
+    changes.retain(|(is_added, rule)| {
+        !is_of_promoted_topic(rule, mirror) || (*is_added && replaces_wider(rule))
+    });
     changes.sort_by_key(|(is_added, rule)| *is_added != rule.deny);
     for some in changes.chunks(MAX_ACCESS_CHANGES) {
         let rules = |adds| {
@@ -77,24 +87,37 @@ fn is_of_promoted_topic(rule: &AccessRule, mirror: &Mirror) -> bool {
         && mirror.promoted.contains(rule.name.as_str())
 }
 
+/// Whether `one` covers the operation of `other` on a topic.
+fn grants_as_much(one: &AccessRule, other: &AccessRule, topic: &str) -> bool {
+    [other.operation, Operation::All].contains(&one.operation) && one.selects(Resource::topic(topic))
+}
+
 /// Takes from the users of a former primary the permissions on the copied topics that they lack at its successor.
 /// The mirror has not added these rules, because they are from before the switch.
 async fn remove_revoked(
     link: Link<'_>,
-    wanted: &BTreeSet<AccessRule>,
+    of_source: &[AccessRule],
     copied: &BTreeSet<&str>,
     own: &[&str],
 ) -> Result<(), Problem> {
     let image = link.image();
     let Some(mirror) = image.mirrors().get(link.name) else { return Ok(()) };
+    let mut allowed = BTreeMap::<_, Vec<&AccessRule>>::new();
+    for rule in of_source.iter().filter(|rule| !rule.deny) {
+        allowed.entry(&rule.principal).or_default().push(rule);
+    }
     let is_revoked = |rule: &AccessRule| {
-        let selects = |topic: &&str| rule.selects(Resource::topic(topic));
+        let selects = |topic: &str| rule.selects(Resource::topic(topic));
+        let is_allowed_at_source = |topic: &str| {
+            allowed.get(&rule.principal).into_iter().flatten().any(|other| grants_as_much(other, rule, topic))
+        };
         !rule.deny
-            && copied.iter().any(selects)
-            && !own.iter().any(|topic| selects(topic) && !is_reserved(topic))
-            && !mirror.promoted.iter().any(|topic| selects(&topic.as_str()))
-            && !wanted.contains(rule)
             && !mirror.rules.contains(rule)
+            && copied
+                .iter()
+                .any(|topic| selects(topic) && !is_reserved(topic) && !is_allowed_at_source(topic))
+            && !own.iter().any(|topic| selects(topic) && !is_reserved(topic))
+            && !mirror.promoted.iter().any(|topic| selects(topic.as_str()))
     };
     let revoked = Vec::from_iter(image.access().rules().iter().filter(is_revoked));
     for some in revoked.chunks(MAX_ACCESS_CHANGES) {

@@ -295,6 +295,10 @@ impl Queue {
             );
             return Err(Refusal::field(ErrorCode::Throttled, "topics", message));
         }
+        // The first scan would come too late for the jobs that are written during such a wait.
+        for (_, first_seen) in new.iter_mut().filter(|(name, _)| topics.awaits_saved_state(name)) {
+            *first_seen = None;
+        }
         self.value.topics.append(&mut new);
         self.is_value_changed = true;
         self.follow_topics(topics, room, now);
@@ -329,7 +333,7 @@ impl Queue {
         }
         self.note_moved_keys(&added);
         self.is_value_changed |=
-            self.value.recovering.extract_if(.., |topic| served.contains_key(topic)).count() > 0;
+            self.value.recovering.extract_if(.., |(topic, _)| served.contains_key(topic)).count() > 0;
         self.served = served;
         self.rank_topics();
         self.partitions.extend(added.iter().map(|at| (*at, Partition::default())));

@@ -84,9 +84,9 @@ pub struct QueueValue {
     /// The earlier ids of its restored topics, the oldest first. Dead letters can name them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub origins: Vec<TopicOrigin>,
-    /// The topics in which it has lost its state, and has got a part of the saved one.
+    /// The partitions in which it has lost its state, and is getting the saved one.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub recovering: BTreeSet<TopicId>,
+    pub recovering: BTreeSet<(TopicId, PartitionId)>,
 }
 
 /// A topic from which another one was restored.

@@ -227,14 +227,14 @@ impl Queue {
         // A copy under another name needs them when it is restored under the old one.
         let mut with_state = BTreeSet::from_iter(import.partitions().map(|(at, ..)| at.topic));
         with_state.extend(import.read_topics().map(|topic| topic.id));
-        for topic in import.topics.values().filter(|topic| with_state.contains(&topic.id)) {
-            if topic.is_itself() {
-                value.recovering.insert(topic.id);
-                continue;
-            }
+        for topic in
+            import.topics.values().filter(|topic| with_state.contains(&topic.id) && !topic.is_itself())
+        {
             value.origins.retain(|origin| origin.topic != topic.id);
             value.origins.extend(import.origins_of(topic));
         }
+        let lost = import.partitions().filter(|(at, source, _)| at == source && !self.has_survived_in(*at));
+        value.recovering.extend(lost.map(|(at, ..)| (at.topic, at.partition)));
 
         let settings = Settings::of(&value.overrides, value.is_from_kafka);
         if let Some(topic) = settings.dead_letter_topic.filter(|topic| value.topics.contains_key(topic)) {
@@ -248,19 +248,19 @@ impl Queue {
         Ok(value)
     }
 
-    /// Whether the queue has kept its state in a topic, although its shard may have lost records. It then takes no
-    /// saved state there.
-    pub fn has_survived_in(&self, topic: &ImportedTopic) -> bool {
-        topic.is_itself() && self.has_state_of(topic.id) && !self.value.recovering.contains(&topic.id)
+    /// Whether the queue has kept its state in a partition, although its shard may have lost records.
+    fn has_survived_in(&self, at: TopicIdPartition) -> bool {
+        let has_cursor = self.partitions.get(&at).is_some_and(|partition| partition.cursor.is_some());
+        has_cursor && !self.value.recovering.contains(&(at.topic, at.partition))
     }
 
     fn takes_saved_settings(&self, import: &QueueImport) -> bool {
         let Some(topic) = import.read_topics().next() else { return false };
-        if import.is_ahead && self.has_state_of(topic.id) {
-            return false;
+        if topic.is_itself() {
+            // The workers of a lost queue create it again without settings.
+            return self.value.overrides.is_empty();
         }
-        // The workers of a lost queue create it again, and it serves its untiered topics at once.
-        self.served_topics().next().is_none() || (topic.is_itself() && self.value.overrides.is_empty())
+        self.served_topics().next().is_none() && !(import.is_ahead && self.has_state_of(topic.id))
     }
 
     /// Applies an import with the result of [`imported_value`](Self::imported_value). It can be repeated, and leaves
@@ -271,8 +271,10 @@ impl Queue {
         self.configure(value, now);
         let mut passed = BTreeSet::new();
         for (at, source, cursor) in import.partitions() {
+            let has_survived = at == source && self.has_survived_in(at);
             let own = self.partitions.entry(at).or_default();
-            if own.has_passed(&cursor) || (import.is_ahead && own.cursor.is_some()) {
+            let has_earlier_state = import.is_ahead && own.cursor.is_some_and(|own| own != cursor);
+            if has_survived || has_earlier_state || own.has_passed(&cursor) {
                 passed.insert(source);
                 continue;
             }
@@ -280,16 +282,14 @@ impl Queue {
             self.change(at, now, |partition, step| partition.import(cursor, pages, &saved_settings, step));
         }
 
-        // Such an import has only its dead-letter topic left, of which the queue knows more.
-        let is_for_survivor =
-            import.read_topics().next().is_none() && import.topics.values().all(ImportedTopic::is_itself);
         let mut saved_marks = Marks::default();
         for (key, word) in &import.saved.marks {
             saved_marks.replay(*key, Some(*word));
             if let Some(topic) = import.topics.get(&key.partition().topic)
                 && let Some(end) = import.end_of(key.partition())
                 && !passed.contains(&key.partition())
-                && !is_for_survivor
+                // A queue that has survived also knows more about its dead-letter topic.
+                && !(topic.is_itself() && key.mark() == Mark::Handled && !passed.is_empty())
             {
                 self.marks.import(key.in_topic(topic.id), *word, end);
             }

@@ -201,10 +201,10 @@ fn a_scan_ends_a_claimed_record_when_it_finds_its_copy() {
 }
 
 #[test]
-fn only_a_queue_that_has_lost_its_state_takes_the_saved_one_of_the_same_topic() {
-    let saved = World::with_dead_letters(2);
-    let part =
-        saved.stored.iter().map(|(key, value)| QueueRecord::decode(key, value.as_deref()).unwrap().change);
+fn only_what_a_queue_has_lost_is_taken_from_the_saved_state_of_the_same_topic() {
+    let mut world = World::with_dead_letters(2);
+    let saved =
+        world.stored.iter().map(|(key, value)| QueueRecord::decode(key, value.as_deref()).unwrap().change);
     let jobs = name("jobs");
     let topic = ImportedTopic {
         source_name: jobs.clone(),
@@ -213,13 +213,17 @@ fn only_a_queue_that_has_lost_its_state_takes_the_saved_one_of_the_same_topic() 
         id: AT.topic,
         ends: vec![2],
     };
-    assert!(saved.queue.has_survived_in(&topic));
+    let import = QueueImport::new(saved.collect(), vec![topic], false);
+    world.queue.discard_dead(AT, 0..1, world.now);
+    world.configure(&[(DEAD_LETTER_TOPIC, "later")]).unwrap();
 
-    let import = QueueImport::new(part.collect(), vec![topic.clone()], false);
-    let mut queue = Queue::new(false);
-    queue.import(&import, queue.imported_value(&import, false, 10).unwrap(), saved.now);
-    assert_eq!(queue.fate(record(1)), Fate::Dead);
-    assert!(!queue.has_survived_in(&topic), "further parts may follow");
-    queue.follow_topics(&Topics(Some((AT.topic, 1))), 10, saved.now);
-    assert!(queue.has_survived_in(&topic));
+    for (mut queue, fate, letters) in
+        [(world.queue, Fate::Ended, "later"), (Queue::new(false), Fate::Dead, "failed")]
+    {
+        queue.import(&import, queue.imported_value(&import, false, 10).unwrap(), world.now);
+        assert_eq!([queue.fate(record(0)), queue.fate(record(1))], [fate, Fate::Dead]);
+        assert_eq!(queue.settings().dead_letter_topic, Some(name(letters)));
+        queue.follow_topics(&Topics(Some((AT.topic, 1))), 10, world.now);
+        assert!(queue.value().recovering.is_empty());
+    }
 }
