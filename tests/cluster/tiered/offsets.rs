@@ -133,6 +133,16 @@ fn await_checkpoint(store: &Store, texts: &[&str]) {
     });
 }
 
+/// Waits until a saved state has this end of `t`.
+fn await_state(store: &Store, end: i64) {
+    let folder = store.objects("log")[0].ancestors().nth(3).unwrap().join("state");
+    eventually(&format!("a saved state ends at {end}"), || {
+        let paths = fs::read_dir(&folder).ok()?.flatten().map(|entry| entry.path());
+        let newest = paths.filter(|path| path.to_string_lossy().ends_with("whole")).max()?;
+        String::from_utf8_lossy(&fs::read(newest).ok()?).contains(&format!(r#""offset":{end}"#)).then_some(())
+    });
+}
+
 fn move_group(cluster: &Cluster, offset: &str) {
     cluster
         .cli(&["group", "reset-offsets", "g", "--topic", "t", "--to-offset", offset, "--execute"])
@@ -193,9 +203,11 @@ fn dropped_offsets_filters_queues_and_schemas_return_by_themselves() {
     cluster.ok("queue configure q --topic t --filter value:009");
     let next_job = |cluster: &Cluster| cluster.ok("queue work q t -n 1").trim().parse::<i64>().unwrap();
     assert_eq!(next_job(&cluster), 9);
-    // Schemas are saved before each upload.
-    histories::upload(&cluster, 100..101);
-    let_rounds_pass(2);
+    // Schemas are saved before each upload. The export of the first state may have begun before the job was done.
+    for end in [101, 102] {
+        histories::upload(&cluster, end - 1..end);
+        await_state(&store, end);
+    }
     cluster.coordinator(1).stop();
     cluster.broker(1).stop();
     for (topic, partition) in [("__consumer_offsets", 0), ("__consumer_offsets", 1), ("__schemas", 0)] {
@@ -213,7 +225,7 @@ fn dropped_offsets_filters_queues_and_schemas_return_by_themselves() {
     cluster.broker(1).set_flag("--drop-damaged-records", "__consumer_offsets,__schemas");
     cluster.broker(1).start();
     cluster.coordinator(1).start();
-    assert_reads(&mut join(&cluster), 60..101);
+    assert_reads(&mut join(&cluster), 60..102);
     assert_eq!(cluster.json("group configure filtered")["filter"], "value=70");
     assert_eq!(next_job(&cluster), 90);
     eventually("the schema is back", || {

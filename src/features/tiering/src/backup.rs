@@ -56,6 +56,11 @@ impl Backups {
         let checkpoint =
             if round.may_add_checkpoint() { save_checkpoint(tier, &mut snapshot).await } else { Ok(()) };
         let state = match exported {
+            // It may come from an emptied shard, and would replace the only copy of that shard's queues.
+            Ok(Some(exported)) if !snapshot.image.unreliable_offset_shards(&round.image).is_empty() => {
+                exported.discard(tier).await;
+                Ok(())
+            }
             Ok(Some(exported)) => self
                 .state
                 .finish(tier, exported, &snapshot.checkpoint, &snapshot.image)

@@ -52,6 +52,16 @@ pub(crate) struct Exported {
     by_hash: ObjectsByHash,
 }
 
+impl Exported {
+    /// Deletes the objects that no other state has.
+    pub async fn discard(&self, tier: &BrokerTier) {
+        let new = self.objects.iter().filter(|object| !self.folder.has(object));
+        let keys = new.map(|object| object.key(tier.owner())).collect();
+        // If this fails, they are deleted with the next earlier states.
+        let _ = thalweg_object_store::delete(tier.objects(), keys).await;
+    }
+}
+
 impl StateSaver {
     /// Exports the state of all tiered topics, and stores its parts. `None` if the cluster has no groups yet.
     pub async fn export(
@@ -87,10 +97,7 @@ impl StateSaver {
         let pause = Duration::from_secs((cut.read_bytes() / READ_BYTES_PER_SECOND) as u64);
         self.pause = pause.min(tier.long_interval() * MAX_PAUSED_ROUNDS);
         if stored.is_err() {
-            let new = exported.objects.iter().filter(|object| !exported.folder.has(object));
-            let keys = new.map(|object| object.key(tier.owner())).collect();
-            // If this fails too, they are deleted with the next earlier states.
-            let _ = thalweg_object_store::delete(tier.objects(), keys).await;
+            exported.discard(tier).await;
         }
         stored.map(|()| Some(exported))
     }
