@@ -401,14 +401,25 @@ impl SegmentRepair {
         if source_next >= self.end && self.next < self.end {
             // The other replica removed the rest by compaction. The segment must still end where the next one
             // begins.
-            let last = Offset(self.end.get() - 1);
-            let epoch = self.last_epoch.max(LeaderEpoch(0));
-            let filler = empty_batch(self.next, last, epoch);
+            self.fill_to_end()?;
+        }
+        Ok(())
+    }
+
+    /// Adds an empty batch for each leader epoch of the missing offsets. A follower or a restore would refuse a batch
+    /// whose epoch is below that of the segment before it.
+    fn fill_to_end(&mut self) -> Result<(), ReadError> {
+        let epochs = self.log.appender.lock().epochs.epochs().clone();
+        while self.next < self.end {
+            let epoch = epochs.epoch_at(self.next).unwrap_or(self.last_epoch).max(LeaderEpoch(0));
+            let later = epochs.between(self.next, self.end).find(|entry| entry.start > self.next);
+            let end = later.map_or(self.end, |entry| entry.start);
+            let filler = empty_batch(self.next, end.advance(-1), epoch);
             let header = check_crc(&filler).map_err(|reason| self.refused(reason))?;
             if let Some(new) = &mut self.new {
                 new.append(&header, &filler)?;
             }
-            self.next = self.end;
+            self.next = end;
         }
         Ok(())
     }

@@ -170,6 +170,38 @@ fn c11_a_flipped_leader_epoch_is_found_by_the_scan_and_repaired() {
     );
 }
 
+#[test]
+fn a_segment_that_the_other_replica_has_compacted_away_keeps_its_leader_epochs() {
+    let sim = SimStorage::new(7);
+    let (manager, log) = start(&sim);
+    for i in 0..RECORDS {
+        let batch = batch_of(&[i], 100, Compression::None, stamp(1, 0, i as i32));
+        log.append_as_leader(&batch, LeaderEpoch(1 + i as i32 / 3), NOW).unwrap();
+    }
+    flush(&manager, &log);
+    log.set_high_watermark(Offset(RECORDS));
+    let path = segments(&sim)[1].clone();
+    sim.flip_bit(&path, second(&sim, &path) - 1, 2).unwrap();
+    let scan = || {
+        let mut from = Offset::ZERO;
+        while let Some((next, _)) = log.verify(from, 700) {
+            from = next;
+        }
+    };
+    scan();
+    let mut repair = log.begin_repair().unwrap().unwrap();
+    let first = repair.next_offset();
+    repair.append(&[], Offset(RECORDS)).unwrap();
+    repair.finish().unwrap();
+    scan();
+    assert!(log.damaged().is_empty());
+    let fillers = log.read(first, 10_000, ReadBound::LogEnd, true).unwrap().data;
+    for batch in BatchIter::new(&fillers) {
+        let header = batch.unwrap().header;
+        assert_eq!(header.leader_epoch, LeaderEpoch(1 + header.last_offset().get() as i32 / 3));
+    }
+}
+
 /// The start of the second batch in a segment.
 fn second(sim: &SimStorage, path: &Path) -> u64 {
     let mut header = [0; 61];
