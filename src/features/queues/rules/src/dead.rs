@@ -91,7 +91,7 @@ impl Queue {
         }
     }
 
-    /// The id of the queue's [`Pass`] through a partition.
+    /// The id of the queue's pass through a partition.
     pub fn pass_id(&self, at: TopicIdPartition) -> u64 {
         self.partitions.get(&at).and_then(|partition| partition.cursor).unwrap_or_default().pass.id
     }
