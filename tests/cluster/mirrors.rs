@@ -7,6 +7,7 @@ mod features;
 mod groups;
 mod promotion;
 mod records;
+mod state;
 mod topics;
 
 use crate::harness::{Cli, Cluster, Commands, Dev, Setup, eventually, free_ports};

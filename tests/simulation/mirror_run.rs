@@ -117,6 +117,8 @@ fn add_clients(
     if takeover == Takeover::AfterRepairs {
         let restores = plan.profile == Profile::Restores;
         source.add_client("source-operator", |_| mirrors::change_source(Rc::clone(&sites), restores));
+    } else {
+        source.add_client("source-jobs", |_| mirrors::work_at_source(Rc::clone(&sites)));
     }
     standby.add_client("operator", |_| mirrors::operate(Rc::clone(&sites), takeover, plan.faults_for));
     sites

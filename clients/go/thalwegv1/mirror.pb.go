@@ -202,7 +202,7 @@ type MirrorSettings struct {
 	Topics []string `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	// Patterns of the topics to leave out. A topic that is copied already stays.
 	ExcludedTopics []string `protobuf:"bytes,2,rep,name=excluded_topics,json=excludedTopics,proto3" json:"excluded_topics,omitempty"`
-	// Patterns of the groups and queues whose offsets are copied. Empty: all.
+	// Patterns of the groups and queues that are copied. Empty: all.
 	Groups []string `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`
 	// Copy no schemas.
 	WithoutSchemas bool `protobuf:"varint,4,opt,name=without_schemas,json=withoutSchemas,proto3" json:"without_schemas,omitempty"`
@@ -668,7 +668,8 @@ type MirrorDescription struct {
 	Settings *MirrorSettings `protobuf:"bytes,5,opt,name=settings,proto3" json:"settings,omitempty"`
 	// Its topics, ordered by name.
 	Topics []*MirrorTopic `protobuf:"bytes,6,rep,name=topics,proto3" json:"topics,omitempty"`
-	// How long ago the copied group offsets were read at the source. Absent if that is not known.
+	// How long ago the copied group offsets, queues and delayed records were read at the source. Absent if that is not
+	// known.
 	OffsetsAgeMs *int64 `protobuf:"varint,7,opt,name=offsets_age_ms,json=offsetsAgeMs,proto3,oneof" json:"offsets_age_ms,omitempty"`
 	// What it cannot do now, apart from the problems of its topics: at most 100 entries.
 	Problems []string `protobuf:"bytes,8,rep,name=problems,proto3" json:"problems,omitempty"`

@@ -34,7 +34,8 @@ const (
 // Mirrors. A mirror copies the topics, group offsets and schemas of a Kafka or Thalweg cluster continuously, with the
 // same offsets. Its topics are read-only until they are promoted.
 //
-// Any broker accepts every call. Only super users may call. Repeating a call is harmless.
+// Any broker accepts every call. Only super users may change mirrors, and `describe` on the cluster shows them.
+// Repeating a call is harmless.
 // Errors of all calls: INVALID_REQUEST, POLICY_VIOLATION.
 type MirrorServiceClient interface {
 	// Creates a mirror. The broker first connects to the source, and fails with POLICY_VIOLATION if it cannot.
@@ -126,7 +127,8 @@ func (c *mirrorServiceClient) DeleteMirror(ctx context.Context, in *DeleteMirror
 // Mirrors. A mirror copies the topics, group offsets and schemas of a Kafka or Thalweg cluster continuously, with the
 // same offsets. Its topics are read-only until they are promoted.
 //
-// Any broker accepts every call. Only super users may call. Repeating a call is harmless.
+// Any broker accepts every call. Only super users may change mirrors, and `describe` on the cluster shows them.
+// Repeating a call is harmless.
 // Errors of all calls: INVALID_REQUEST, POLICY_VIOLATION.
 type MirrorServiceServer interface {
 	// Creates a mirror. The broker first connects to the source, and fails with POLICY_VIOLATION if it cannot.

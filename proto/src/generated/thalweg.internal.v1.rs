@@ -2481,6 +2481,25 @@ pub struct ImportQueue {
     /// All saved state is imported, and a queue that has got none applies its start position. There are no records.
     #[prost(bool, tag = "6")]
     pub is_end: bool,
+    /// Set if the topics are mirrors. The state then replaces that of the queue.
+    #[prost(message, optional, tag = "7")]
+    pub mirrored: ::core::option::Option<MirroredQueue>,
+}
+/// What a mirror adds to a part of a queue's state. Such a part has whole partitions.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirroredQueue {
+    /// The mirror's name.
+    #[prost(string, tag = "1")]
+    pub mirror: ::prost::alloc::string::String,
+    /// Whether the topics are being promoted.
+    #[prost(bool, tag = "2")]
+    pub is_final: bool,
+    /// Set in the last part: a hash of all parts.
+    #[prost(fixed64, optional, tag = "3")]
+    pub digest: ::core::option::Option<u64>,
+    /// The ids of the topics in which the source's queue has no state.
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub forgotten_topics: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// A record of a queue in __consumer_offsets.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2668,6 +2687,12 @@ pub struct QueueReply {
     /// worker's quota.
     #[prost(uint64, tag = "14")]
     pub skipped_bytes: u64,
+    /// To the import of a mirror: whether the queue keeps its own progress in a partition.
+    #[prost(bool, tag = "15")]
+    pub keeps_progress: bool,
+    /// To the import of a mirror: whether the queue keeps settings that differ from the source's.
+    #[prost(bool, tag = "16")]
+    pub keeps_settings: bool,
 }
 /// The locked records of one partition.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3996,6 +4021,12 @@ pub struct RestoreOffsets {
     /// The saved filter. A group that has offsets only in topics that are being restored gets it back.
     #[prost(string, optional, tag = "6")]
     pub filter: ::core::option::Option<::prost::alloc::string::String>,
+    /// With `mirrored`: the partitions in which the source's group has no offset any more.
+    #[prost(message, repeated, tag = "7")]
+    pub removed: ::prost::alloc::vec::Vec<super::super::v1::TopicPartitions>,
+    /// With `mirrored`: the source has no such group. It is deleted if it has no other offsets than the removed ones.
+    #[prost(bool, tag = "8")]
+    pub is_deleted: bool,
 }
 /// Cancels a call.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5012,9 +5043,26 @@ pub struct ImportInShardRequest {
     /// The number of the part, from 0 on. The shard ignores a part that it has already.
     #[prost(int32, tag = "4")]
     pub sequence: i32,
-    /// The records, as a batch of __delayed that begins at offset 0.
+    /// The records, as a batch of __delayed that begins at offset 0. If it is empty, the call only waits until the
+    /// shard has the metadata, and has committed all earlier changes.
     #[prost(bytes = "bytes", tag = "5")]
     pub batch: ::prost::bytes::Bytes,
+    /// Set if the topic is a mirror. The sequence must then be the next one.
+    #[prost(message, optional, tag = "6")]
+    pub mirrored: ::core::option::Option<MirroredDelays>,
+    /// The shard first waits for this version of the metadata.
+    #[prost(uint64, tag = "7")]
+    pub metadata_version: u64,
+}
+/// What a mirror adds to a change of waiting records.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirroredDelays {
+    /// Whether the topic is being promoted.
+    #[prost(bool, tag = "1")]
+    pub is_final: bool,
+    /// If it is not empty, the removed records are kept for the topic with this id.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub set_aside_as: ::prost::bytes::Bytes,
 }
 /// The shard has the part.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6855,6 +6903,46 @@ pub mod backup_peer_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// The state that a mirror wants.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExportStateRequest {
+    /// The ids of the topics, 16 bytes each.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub topic_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Patterns of the groups and queues. None stand for all.
+    #[prost(string, repeated, tag = "2")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The names of the kinds of state.
+    #[prost(string, repeated, tag = "3")]
+    pub kinds: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The topics are fenced, and the export must have every change from before that.
+    #[prost(bool, tag = "4")]
+    pub is_final: bool,
+}
+/// A part of an export.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExportStateResponse {
+    /// The name of its kind.
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// Only the feature knows what it means.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub part: ::prost::bytes::Bytes,
+}
+/// The rules that a mirror wants.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExportRulesRequest {
+    /// Whether it wants only those that deny.
+    #[prost(bool, tag = "1")]
+    pub only_denials: bool,
+}
+/// Access rules.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExportRulesResponse {
+    /// The list of rules and the list of memberships, as MessagePack.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub rules_and_members: ::prost::bytes::Bytes,
+}
 /// A mirror.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetMirrorStatusRequest {
@@ -7210,6 +7298,360 @@ pub mod mirror_peer_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "thalweg.internal.v1.MirrorPeerService";
     impl<T> tonic::server::NamedService for MirrorPeerServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Generated client implementations.
+pub mod mirror_source_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// What a cluster tells its mirrors besides the records. Kafka's port serves it, after the request BeginGrpc.
+    #[derive(Debug, Clone)]
+    pub struct MirrorSourceServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl MirrorSourceServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> MirrorSourceServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> MirrorSourceServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            MirrorSourceServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Sends the state that the features have for some topics.
+        pub async fn export_state(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExportStateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ExportStateResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/thalweg.internal.v1.MirrorSourceService/ExportState",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "thalweg.internal.v1.MirrorSourceService",
+                        "ExportState",
+                    ),
+                );
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Lists access rules and the members of roles.
+        pub async fn export_rules(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExportRulesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExportRulesResponse>,
+            tonic::Status,
+        > {
+            let request = request.into_request().map(crate::unary::Outgoing::new);
+            let path = "/thalweg.internal.v1.MirrorSourceService/ExportRules";
+            let method = GrpcMethod::new("thalweg.internal.v1.MirrorSourceService", "ExportRules");
+            let codec = crate::unary::Codec::decoding::<super::ExportRulesResponse>();
+            let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
+            Ok(response.map(crate::unary::Incoming::downcast))
+        }
+    }
+}
+/// Generated server implementations.
+pub mod mirror_source_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with MirrorSourceServiceServer.
+    #[async_trait]
+    pub trait MirrorSourceService: std::marker::Send + std::marker::Sync + 'static {
+        /// Server streaming response type for the ExportState method.
+        type ExportStateStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ExportStateResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Sends the state that the features have for some topics.
+        async fn export_state(
+            &self,
+            request: tonic::Request<super::ExportStateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::ExportStateStream>,
+            tonic::Status,
+        >;
+        /// Lists access rules and the members of roles.
+        async fn export_rules(
+            &self,
+            request: tonic::Request<super::ExportRulesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExportRulesResponse>,
+            tonic::Status,
+        >;
+    }
+    /// What a cluster tells its mirrors besides the records. Kafka's port serves it, after the request BeginGrpc.
+    #[derive(Debug)]
+    pub struct MirrorSourceServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> MirrorSourceServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for MirrorSourceServiceServer<T>
+    where
+        T: MirrorSourceService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            let settings = crate::unary::ServerSettings {
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
+            match req.uri().path() {
+                "/thalweg.internal.v1.MirrorSourceService/ExportState" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExportStateSvc<T: MirrorSourceService>(pub Arc<T>);
+                    impl<
+                        T: MirrorSourceService,
+                    > tonic::server::ServerStreamingService<super::ExportStateRequest>
+                    for ExportStateSvc<T> {
+                        type Response = super::ExportStateResponse;
+                        type ResponseStream = T::ExportStateStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ExportStateRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorSourceService>::export_state(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExportStateSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/thalweg.internal.v1.MirrorSourceService/ExportRules" => {
+                    let handler = crate::unary::Handler::new(
+                        &self.inner,
+                        |service, request| T::export_rules(service, request),
+                    );
+                    crate::unary::serve(handler, settings, req)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for MirrorSourceServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "thalweg.internal.v1.MirrorSourceService";
+    impl<T> tonic::server::NamedService for MirrorSourceServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -14786,7 +14786,7 @@ pub struct MirrorSettings {
     /// Patterns of the topics to leave out. A topic that is copied already stays.
     #[prost(string, repeated, tag = "2")]
     pub excluded_topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Patterns of the groups and queues whose offsets are copied. Empty: all.
+    /// Patterns of the groups and queues that are copied. Empty: all.
     #[prost(string, repeated, tag = "3")]
     pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Copy no schemas.
@@ -14895,7 +14895,8 @@ pub struct MirrorDescription {
     /// Its topics, ordered by name.
     #[prost(message, repeated, tag = "6")]
     pub topics: ::prost::alloc::vec::Vec<MirrorTopic>,
-    /// How long ago the copied group offsets were read at the source. Absent if that is not known.
+    /// How long ago the copied group offsets, queues and delayed records were read at the source. Absent if that is not
+    /// known.
     #[prost(int64, optional, tag = "7")]
     pub offsets_age_ms: ::core::option::Option<i64>,
     /// What it cannot do now, apart from the problems of its topics: at most 100 entries.
@@ -15073,7 +15074,8 @@ pub mod mirror_service_client {
     /// Mirrors. A mirror copies the topics, group offsets and schemas of a Kafka or Thalweg cluster continuously, with the
     /// same offsets. Its topics are read-only until they are promoted.
     ///
-    /// Any broker accepts every call. Only super users may call. Repeating a call is harmless.
+    /// Any broker accepts every call. Only super users may change mirrors, and `describe` on the cluster shows them.
+    /// Repeating a call is harmless.
     /// Errors of all calls: INVALID_REQUEST, POLICY_VIOLATION.
     #[derive(Debug, Clone)]
     pub struct MirrorServiceClient<T> {
@@ -15313,7 +15315,8 @@ pub mod mirror_service_server {
     /// Mirrors. A mirror copies the topics, group offsets and schemas of a Kafka or Thalweg cluster continuously, with the
     /// same offsets. Its topics are read-only until they are promoted.
     ///
-    /// Any broker accepts every call. Only super users may call. Repeating a call is harmless.
+    /// Any broker accepts every call. Only super users may change mirrors, and `describe` on the cluster shows them.
+    /// Repeating a call is harmless.
     /// Errors of all calls: INVALID_REQUEST, POLICY_VIOLATION.
     #[derive(Debug)]
     pub struct MirrorServiceServer<T> {

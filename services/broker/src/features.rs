@@ -117,8 +117,15 @@ impl Features {
             settings,
         ));
         let destination = Arc::new(MirrorAdapter { schemas: schemas.clone(), tiering: tiering.clone() });
-        let mirrors =
-            Arc::new(Mirrors::new(local.clone(), logs.clone(), tasks.clone(), offsets, destination, dialer));
+        let mirrors = Arc::new(Mirrors::new(
+            local.clone(),
+            logs.clone(),
+            tasks.clone(),
+            offsets,
+            states.clone(),
+            destination,
+            dialer,
+        ));
         let sources = Arc::new(SourcesAdapter(mirrors.clone()));
         let backups = Arc::new(Backups::new(local.clone(), tasks.clone(), states, sources, backups));
         Features {

@@ -1,7 +1,8 @@
-//! Each kind of state returns with each kind of restore. A new [`StateKind`] does not compile until it is here.
+//! Each kind of state returns with each kind of restore, and moves with a mirror. A new [`StateKind`] does not compile until it is here.
 
 use super::{read, read_exactly, start, take_point};
 use crate::harness::{Commands, Dev, Store, eventually};
+use crate::mirrors::Site;
 use serde_json::{Value, json};
 use std::fs;
 use thalweg_state_transfer::StateKind;
@@ -214,6 +215,44 @@ fn all_state_returns_under_another_name() {
         dev.ok("queue configure q --topic copy");
         (dev, "copy")
     });
+}
+
+/// Promotes the mirror of `to`, and lets the former primary follow it.
+fn switch(from: &Site, to: &Site) {
+    let expected = describe_all(&from.dev, "t");
+    let promoted = to.ok("mirror promote m");
+    assert!(!promoted.contains("keeps"), "{promoted}");
+    assert_eq!(describe_all(&to.dev, "t"), expected);
+    to.ok("mirror delete m");
+    from.ok(&format!("mirror failback m --from {} --acls", to.kafka));
+}
+
+#[test]
+#[ignore = "slow"]
+fn all_state_moves_to_a_standby_and_back_twice() {
+    let first = Site::start();
+    build(&first.dev);
+    let second = Site::start();
+    second.ok(&format!("mirror create m --from {}", first.kafka));
+    for (round, (from, to)) in [(&first, &second), (&second, &first)].repeat(2).into_iter().enumerate() {
+        // Each kind of state changes, and is then as `finish_work` expects it.
+        from.ok(&format!("acl add reader-{round} read t --deny"));
+        from.command("schema register t-value - --format avro").input(r#""string""#).run().ok();
+        from.ok(&format!("group configure g --filter header.round={round}"));
+        from.ok(&format!("group reset-offsets g --topic t --to-offset {} --execute", 5 - round));
+        from.ok(&format!("queue configure q --max-deliveries {}", 10 + round));
+        from.ok(&format!("delayed reschedule t kept --delay {}h", 2 + round));
+        from.write(&format!("t --delay 1h --delay-id passing-{round}"), "passing\n");
+        if round > 0 {
+            from.ok(&format!("delayed cancel t passing-{}", round - 1));
+            from.ok(&format!("acl remove reader-{} read t --deny", round - 1));
+        }
+        switch(from, to);
+    }
+    first.ok("delayed cancel t passing-3");
+    assert!(!first.ok("delayed list t -o json").contains(r#""undeliverable":true"#));
+    let expected = describe_all(&first.dev, "t");
+    check_restored(first.dev, "t", &expected);
 }
 
 fn start_tiered(store: &Store) -> Dev {

@@ -79,11 +79,10 @@ fn a_queue_continues_at_its_first_unsettled_record() {
     source.ok("queue configure q --topic t");
     assert_eq!(source.ok("queue work q t --until-end"), "done\n");
     source.write("t", "waiting\n");
-    source.write("t --delay 1h", "delayed\n");
     let copy = source.mirrored();
     await_copy(&source, &copy, "t");
     await_text(&copy, "queue list", "q");
-    assert!(copy.ok("mirror promote m").contains("waiting delayed records"));
+    copy.ok("mirror promote m");
     assert_eq!(copy.ok("queue work q t --until-end"), "waiting\n");
 }
 

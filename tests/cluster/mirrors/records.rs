@@ -5,6 +5,8 @@ use crate::harness::{Api, Commands, Store, Transactional, batch, eventually, ref
 use crate::http::Web;
 use crate::kafka;
 use crate::tiered::AT_ONCE;
+use std::fs::File;
+use std::time::{Duration, SystemTime};
 use thalweg_tests::kafka::{fetch_request, produce_request};
 use thalweg_types::ErrorCode;
 
@@ -170,4 +172,31 @@ fn a_tiered_copy_continues_after_a_restart_and_after_its_promotion() {
     copy.ok("mirror promote m");
     copy.write("t", "200\n");
     assert_eq!(read(&copy, "t"), numbers(150..201));
+}
+
+#[test]
+#[ignore = "slow"]
+fn records_keep_their_age_whatever_their_timestamps_are() {
+    let mut source = Site::with_topic(&["retention.ms=1d"]);
+    source.ok("topic create recent --partitions 1 -c retention.ms=1d");
+    for topic in ["t", "recent"] {
+        source.write(&format!("{topic} --input json"), "{\"value\":\"x\",\"timestamp\":1500000000000}\n");
+    }
+    source.dev.stop();
+    let segment = segments(&source.dev.data_dir().join("logs"), "t", 0).remove(0);
+    let written = SystemTime::now() - Duration::from_secs(20 * 3_600);
+    File::options().write(true).open(segment).unwrap().set_modified(written).unwrap();
+    source.dev.restart();
+
+    let mut copy = source.mirrored();
+    copy.ok("mirror promote m");
+    assert_eq!(read(&copy, "t"), "x\n");
+    for topic in ["t", "recent"] {
+        copy.ok(&format!("topic alter {topic} -c retention.ms=10h"));
+    }
+    // A start applies the retention at once.
+    copy.dev.stop();
+    copy.dev.restart();
+    eventually("the old record has expired", || read(&copy, "t").is_empty().then_some(()));
+    assert_eq!(read(&copy, "recent"), "x\n");
 }

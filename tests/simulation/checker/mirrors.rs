@@ -12,6 +12,7 @@
 use super::anomaly::{Anomaly, Kind};
 use super::check::check;
 use super::history::{At, Drain, History, Outcome, Partition, Poll, Send, Value};
+use super::moved_jobs::MovedJobs;
 use super::repaired_mirror::RepairedMirror;
 use super::transactions::{End, Readings, Transaction, Transactions};
 use std::collections::{BTreeMap, BTreeSet};
@@ -94,6 +95,8 @@ pub struct Mirror {
     pub offsets_after_failback: BTreeMap<Partition, i64>,
     /// What both clusters have in the end, if the mirror was promoted after repairs. It has its own check.
     pub repaired: RepairedMirror,
+    /// The delayed jobs of the source's queue.
+    pub moved_jobs: MovedJobs,
 }
 
 impl Mirror {
@@ -104,6 +107,7 @@ impl Mirror {
         found.extend(exceptions.merge_transactions(source.transactions, standby.transactions).check());
         self.compare_logs(source, standby, &mut found);
         self.check_copied_offsets(&mut found);
+        found.extend(self.moved_jobs.check(self.is_forced));
         self.check_final_offsets(source, &mut found);
         for send in source.acknowledged() {
             let (partition, value) = (send.partition, send.value.0);

@@ -19,6 +19,7 @@ mod message_ids;
 #[cfg(test)]
 mod mirror_tests;
 mod mirrors;
+mod moved_jobs;
 mod queues;
 mod redrives;
 mod repaired_mirror;

@@ -64,7 +64,8 @@ on_the_cluster! {
     Alter, false: ListStoredTopicsRequest;
     Describe, false: ListReassignmentsRequest, ListSetAsideRequest, DescribeFeaturesRequest,
         DescribeBrokerRequest, ListTokensRequest, ListUsersRequest, ListAccessRulesRequest,
-        ListRolesRequest, ListQuotasRequest, DescribeRegistryRequest, DescribeBalancerRequest;
+        ListRolesRequest, ListQuotasRequest, DescribeRegistryRequest, DescribeBalancerRequest,
+        DescribeMirrorsRequest;
 }
 
 /// The requests that change who may do what. Their handler also compares the change with the caller's own rights.
@@ -122,7 +123,6 @@ of_super_users! {
     "manage mirrors";
     CreateMirrorRequest: |_| true;
     AlterMirrorRequest: |_| true;
-    DescribeMirrorsRequest: |_| false;
     PromoteMirrorRequest: |request| !request.dry_run;
     RecopyMirrorTopicRequest: |_| true;
     DeleteMirrorRequest: |_| true;

@@ -7,6 +7,7 @@ use super::KafkaPort;
 use super::call::Call;
 use super::frames::{Frames, SMALL_BYTES};
 use super::login::Login;
+use super::mirror_source;
 use super::socket::{self, Outgoing};
 use crate::access::{CallOrigin, Caller, ClientAccess, Protocol};
 use crate::kafka::metrics::KafkaMetrics;
@@ -14,7 +15,6 @@ use crate::operations::measure::{Measurement, worst};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -76,34 +76,11 @@ struct Held {
 pub async fn serve(port: Arc<KafkaPort>, Accepted { io, remote, peer, handshake }: Accepted) {
     let _open = port.metrics.connection();
     let login = Login::new(&port, remote.map(|remote| remote.ip()), peer, handshake);
-    let login_ended = login.ended();
     let budget = Arc::clone(port.operations.answer_budget(CallOrigin::Client));
-    let (from, to) = socket::split(io, port.server.stall_timeout, budget);
-    let fetcher = Arc::new(Fetcher::default());
-    let (begun, to_answer) = mpsc::channel(MAX_BEGUN);
-    let answering = answer_all(to, to_answer, &port.metrics);
-    tokio::pin!(answering);
-    let ends_with_connection = AtomicBool::new(false);
-    let beginning = async {
-        tokio::select! {
-            Err(end) = begin_all(&port, from, login, &fetcher, begun, &ends_with_connection) => {
-                (end, if ends_with_connection.load(Ordering::Relaxed) { Duration::ZERO } else { AFTER_CLOSE })
-            }
-            end = login_ended => (end, Duration::ZERO),
-            () = port.operations.run_fetcher(&fetcher) => (End::Closed, AFTER_CLOSE),
-            () = port.shutdown.triggered() => (End::Closed, port.server.drain_deadline),
-        }
-    };
-    let end = tokio::select! {
-        biased;
-        (end, rest) = beginning => {
-            // Even a timeout of zero lasts until the timer's next tick.
-            if !rest.is_zero() {
-                let _ = timeout(rest, &mut answering).await;
-            }
-            end
-        }
-        end = &mut answering => end,
+    let (mut from, mut to) = socket::split(io, port.server.stall_timeout, budget);
+    let end = match serve_requests(&port, (&mut from, &mut to), login).await {
+        Ok(login) => mirror_source::serve(&port, to.join(from), login).await,
+        Err(end) => end,
     };
     match end {
         End::Protocol(error) if port.warnings.is_due() => {
@@ -114,15 +91,50 @@ pub async fn serve(port: Arc<KafkaPort>, Accepted { io, remote, peer, handshake 
     }
 }
 
-/// Reads the requests and begins them. `ends_with_connection` gets that field of the newest one.
-async fn begin_all(
+/// Serves Kafka's protocol. Returns the login if the connection goes on with gRPC.
+async fn serve_requests<'a>(
+    port: &KafkaPort,
+    (from, to): (impl AsyncRead + Unpin, &mut Outgoing),
+    login: Login<'a>,
+) -> Result<Login<'a>, End> {
+    let login_ended = login.ended();
+    let fetcher = Arc::new(Fetcher::default());
+    let (begun, to_answer) = mpsc::channel(MAX_BEGUN);
+    let answering = answer_all(to, to_answer, &port.metrics);
+    tokio::pin!(answering);
+    let ends_with_connection = AtomicBool::new(false);
+    let beginning = async {
+        tokio::select! {
+            ended = begin_all(port, from, login, &fetcher, begun, &ends_with_connection) => {
+                (ended, if ends_with_connection.load(Ordering::Relaxed) { Duration::ZERO } else { AFTER_CLOSE })
+            }
+            end = login_ended => (Err(end), Duration::ZERO),
+            () = port.operations.run_fetcher(&fetcher) => (Err(End::Closed), AFTER_CLOSE),
+            () = port.shutdown.triggered() => (Err(End::Closed), port.server.drain_deadline),
+        }
+    };
+    tokio::select! {
+        biased;
+        (ended, rest) = beginning => {
+            // Even a timeout of zero lasts until the timer's next tick.
+            if !rest.is_zero() {
+                let _ = timeout(rest, &mut answering).await;
+            }
+            ended
+        }
+        end = &mut answering => Err(end),
+    }
+}
+
+/// Reads the requests and begins them, up to a BeginGrpc. `ends_with_connection` gets that field of the newest one.
+async fn begin_all<'a>(
     port: &KafkaPort,
     from: impl AsyncRead + Unpin,
-    mut login: Login<'_>,
+    mut login: Login<'a>,
     fetcher: &Arc<Fetcher>,
     begun: mpsc::Sender<Begun>,
     ends_with_connection: &AtomicBool,
-) -> Result<Infallible, End> {
+) -> Result<Login<'a>, End> {
     let (mut frames, mut session) = (Frames::new(port, from), Session::new(Arc::clone(&port.settings)));
     let in_flight = ByteBudget::new(port.in_flight_bytes);
     let mut earlier: Option<oneshot::Receiver<()>> = None;
@@ -189,6 +201,9 @@ async fn begin_all(
         let held = Held { call, _bytes: bytes, _answered: answered };
         slot.send(Begun { api: head.name, since, measurement, answer, held });
         refusal.map_or(Ok(()), Err)?;
+        if head.begins_grpc {
+            return Ok(login);
+        }
     }
 }
 
@@ -244,16 +259,16 @@ async fn read_frame(
 }
 
 /// Waits for the answers and sends them. Those that are ready together share a write.
-async fn answer_all(mut to: Outgoing, mut begun: mpsc::Receiver<Begun>, metrics: &KafkaMetrics) -> End {
+async fn answer_all(to: &mut Outgoing, mut begun: mpsc::Receiver<Begun>, metrics: &KafkaMetrics) -> End {
     let mut unsent = Unsent::default();
     let answering = async {
         loop {
             let Some(Begun { api, since, measurement, answer, held }) =
-                unsent.send_unless_ready(&mut to, begun.recv()).await?
+                unsent.send_unless_ready(to, begun.recv()).await?
             else {
                 return Ok(());
             };
-            let response = unsent.send_unless_ready(&mut to, answer).await?;
+            let response = unsent.send_unless_ready(to, answer).await?;
             let call = held.call.as_deref();
             let response = response.inspect_err(|error| count_refusal(&measurement, call, error))?;
             count_answer(&measurement, call, &response);
@@ -266,7 +281,7 @@ async fn answer_all(mut to: Outgoing, mut begun: mpsc::Receiver<Begun>, metrics:
         }
     };
     let ended: Result<(), End> = answering.await;
-    let sent = unsent.send(&mut to).await;
+    let sent = unsent.send(to).await;
     ended.and(sent).err().unwrap_or(End::Closed)
 }
 

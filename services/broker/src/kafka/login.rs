@@ -111,6 +111,10 @@ impl Authenticator for Login<'_> {
         self.port.operations.access_control().is_on()
     }
 
+    fn serves_grpc(&self) -> bool {
+        self.port.operations.serves_mirrored_state()
+    }
+
     fn random(&self) -> u128 {
         rand::random()
     }

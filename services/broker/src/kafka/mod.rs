@@ -6,6 +6,7 @@ mod connection;
 mod frames;
 mod login;
 pub mod metrics;
+mod mirror_source;
 mod socket;
 
 use crate::config::BrokerConfig;

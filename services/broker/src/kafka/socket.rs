@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_runtime::byte_budget::ByteBudget;
 use thalweg_runtime::net::BoxedIo;
-use tokio::io::{AsyncRead, AsyncWriteExt, WriteHalf};
+use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::time::{Instant, timeout};
 
 /// The most pieces of responses in one write to the socket.
@@ -28,12 +28,17 @@ pub fn split(
     io: BoxedIo,
     stall_timeout: Option<Duration>,
     budget: Arc<ByteBudget>,
-) -> (impl AsyncRead + Unpin, Outgoing) {
+) -> (ReadHalf<BoxedIo>, Outgoing) {
     let (from, to) = tokio::io::split(io);
     (from, Outgoing { to, stall_timeout: stall_timeout.unwrap_or(Duration::MAX), budget })
 }
 
 impl Outgoing {
+    /// The whole connection again.
+    pub fn join(self, from: ReadHalf<BoxedIo>) -> BoxedIo {
+        from.unsplit(self.to)
+    }
+
     /// Sends the pieces, and removes them.
     pub async fn send(&mut self, pieces: &mut VecDeque<Bytes>) -> Result<(), End> {
         while !pieces.is_empty() {

@@ -16,6 +16,7 @@ mod growth;
 mod login;
 pub mod measure;
 mod messages;
+mod mirror_source;
 mod queues;
 mod reads;
 mod reassignments;

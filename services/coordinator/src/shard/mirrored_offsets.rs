@@ -1,4 +1,4 @@
-//! Takes the offsets that a mirror has copied from another cluster (design/mirror.md).
+//! Takes the offsets, filters and deletions that a mirror has copied from another cluster (design/mirror.md).
 
 use super::call::{CallId, Now, Output, Rules};
 use super::topics::ImageTopics;
@@ -6,10 +6,10 @@ use super::{Shard, wire};
 use std::collections::BTreeSet;
 use thalweg_group_rules::{Change, Committer, Group};
 use thalweg_metadata::TopicImage;
-use thalweg_metadata::mirror::Phase;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::internal::v1::{MirroredOffsets, RestoreOffsets};
 use thalweg_proto::v1;
+use thalweg_types::group::GroupId;
 use thalweg_types::{ErrorCode, PartitionId, Refusal, Timestamp};
 
 /// An unchanged offset is committed again after this many milliseconds, so that it does not expire here.
@@ -34,6 +34,9 @@ impl Shard {
             Ok(id) => id,
             Err(refusal) => return out.replies.push((call, Err(refusal))),
         };
+        if let Err(refusal) = self.mirror_filter_and_deletions(&id, &request, topics, now, out) {
+            return self.respond(&id, call, Err(refusal), out);
+        }
         let stage = request.mirrored();
         let mut changes = Vec::new();
         let mut results = Vec::new();
@@ -58,6 +61,53 @@ impl Shard {
         self.apply(&id, changes, topics, now, out);
         self.respond(&id, call, Ok(Reply::CommitOffsets(v1::CommitOffsetsResponse { results })), out);
     }
+
+    /// Errors: `OFFSET_CONFLICT` if the group keeps its filter, because that also applies to topics of this cluster.
+    fn mirror_filter_and_deletions(
+        &mut self,
+        id: &GroupId,
+        request: &RestoreOffsets,
+        topics: &dyn ImageTopics,
+        now: Now,
+        out: &mut Output,
+    ) -> Result<(), Refusal> {
+        if request.removed.is_empty() && request.filter.is_none() {
+            return Ok(());
+        }
+        let is_final = request.mirrored() == MirroredOffsets::Final;
+        let image = topics.image();
+        let mut removed = BTreeSet::new();
+        for named in &request.removed {
+            if let Some(topic) =
+                image.topic(&named.topic).filter(|one| one.takes_mirrored(is_final).is_some())
+            {
+                removed
+                    .extend(named.partitions.iter().map(|index| (topic.name.clone(), PartitionId(*index))));
+            }
+        }
+        let forgotten =
+            self.group(id).forget_offsets(|at, offset| offset.is_mirrored && removed.contains(at));
+        let has_forgotten = !forgotten.is_empty();
+        self.apply(id, forgotten, topics, now, out);
+
+        let group = self.group(id);
+        let changes = match &request.filter {
+            None if request.is_deleted && has_forgotten && group.offsets.is_empty() => group.delete()?,
+            None => return Ok(()),
+            Some(filter) => {
+                let mut read = group.offsets.keys().filter_map(|(name, _)| image.topic(name.as_str()));
+                if !read.all(|topic| topic.leaves_settings_to_mirror(is_final)) {
+                    return Err(Refusal::new(
+                        ErrorCode::OffsetConflict,
+                        "the group reads topics of this cluster",
+                    ));
+                }
+                group.set_filter(filter.clone())?
+            }
+        };
+        self.apply(id, changes, topics, now, out);
+        Ok(())
+    }
 }
 
 /// Whether an offset must be committed. Fails if the group has read further in this cluster.
@@ -69,12 +119,7 @@ fn is_new(
     now: Timestamp,
 ) -> Result<bool, Refusal> {
     let Some(origin) = &topic.mirror else { return Ok(false) };
-    // A late call from before the promotion must not replace the final offsets.
-    let is_due = match origin.phase {
-        Phase::Copying => stage == MirroredOffsets::Running,
-        Phase::Promoting { .. } => stage == MirroredOffsets::Final,
-        Phase::Failed(_) | Phase::Promoted(_) | Phase::Released => false,
-    };
+    let is_due = topic.takes_mirrored(stage == MirroredOffsets::Final).is_some();
     let own = group.offsets.get(&(topic.name.clone(), PartitionId(copied.partition)));
     let Some(own) = own.filter(|own| is_due && own.topic == Some(topic.id)) else { return Ok(is_due) };
     if own.is_mirrored {

@@ -41,7 +41,7 @@ pub use grpc::{BuildError, Drained, GrpcServer, GrpcServerBuilder};
 pub use health::HealthHandle;
 pub use log_limit::LogLimit;
 pub use observer::{CallObserver, ObservedCall};
-pub use plain::{Accepted, serve_connections};
+pub use plain::{Accepted, continue_with_grpc, serve_connections};
 pub use refusals::Refusals;
 pub use routes::Routes;
 pub use web::{Calls, WebFront};

@@ -46,6 +46,9 @@ pub const REPLACED_DELAYS_LEVEL: u16 = 20;
 /// The first feature level at which a queue can have a filter, priorities and fairness.
 pub const QUEUE_SELECTION_LEVEL: u16 = 20;
 
+/// From this level on, mirrors carry the state of queues, filters and delayed records. Both clusters need it.
+pub const MIRRORED_STATE_LEVEL: u16 = 20;
+
 // The levels below decide the effect of commands in the Raft logs of earlier releases.
 
 /// The first feature level at which the metadata records leaderships, and the version of a topic's settings.
@@ -107,7 +110,8 @@ pub const LEVEL_DESCRIPTIONS: [(u16, &str); (FEATURE_LEVEL - MIN_SERVING_LEVEL) 
     "elections rely on the default of two in-sync replicas, so a partition survives the loss of its last in-sync replica; \
      the balancer can be paused and throttled, and new partitions avoid full disks; groups can have filters; \
      only its queue gets a redriven job; \
-     queues can have filters, priorities and fairness",
+     queues can have filters, priorities and fairness; \
+     mirrors carry queues, filters, delayed records and deny rules",
 )];
 
 /// The feature levels that a process supports, from `min` to `max` inclusive.

@@ -87,12 +87,20 @@ pub struct StoredPartition {
     pub ends: Ends,
     /// The follower at which the reader should go on. There are no batches then.
     pub preferred_replica: Option<BrokerId>,
+    /// Only for a mirror: how long ago the last batch was written, as retention counts it, in milliseconds.
+    pub age_ms: Option<i64>,
 }
 
 impl StoredPartition {
     /// A partition of which nothing is known.
     pub fn unknown() -> StoredPartition {
-        StoredPartition { batches: Vec::new(), aborted: None, ends: Ends::UNKNOWN, preferred_replica: None }
+        StoredPartition {
+            batches: Vec::new(),
+            aborted: None,
+            ends: Ends::UNKNOWN,
+            preferred_replica: None,
+            age_ms: None,
+        }
     }
 }
 

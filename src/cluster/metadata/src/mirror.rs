@@ -206,6 +206,9 @@ pub struct Fork {
     pub set_aside_as: TopicId,
     /// The point of each partition that existed then.
     pub points: Vec<ForkPoint>,
+    /// See [`Successor::has_all_state`]. Without it, this cluster may have the only copy of some state.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_all_state: bool,
 }
 
 /// Records from `offset` on are divergent, unless their leader epoch is above `last_epoch`.
@@ -381,6 +384,28 @@ impl TopicImage {
     /// The topic's origin, while only its mirror writes to it.
     pub fn unpromoted_mirror(&self) -> Option<&Arc<TopicMirror>> {
         self.mirror.as_ref().filter(|mirror| mirror.phase.is_read_only())
+    }
+
+    /// The topic's origin, if it takes state that its mirror has read during the promotion (`is_final`), or before it.
+    /// A late call from before a promotion must not replace the final state.
+    pub fn takes_mirrored(&self, is_final: bool) -> Option<&Arc<TopicMirror>> {
+        self.mirror.as_ref().filter(|origin| match origin.phase {
+            Phase::Copying => !is_final,
+            Phase::Promoting { .. } => is_final,
+            Phase::Failed(_) | Phase::Promoted(_) | Phase::Released => false,
+        })
+    }
+
+    /// Whether a mirror may change the settings of the topic's groups and queues. These apply to all their topics, of
+    /// which a promotion can have only some.
+    pub fn leaves_settings_to_mirror(&self, is_final: bool) -> bool {
+        let origin = self.unpromoted_mirror();
+        origin.is_some_and(|origin| is_final || !matches!(origin.phase, Phase::Promoting { .. }))
+    }
+
+    /// Whether the topic is a mirror, or is fenced.
+    pub fn is_read_only(&self) -> bool {
+        self.unpromoted_mirror().is_some() || self.config.replaced_by.is_some()
     }
 
     /// Why clients cannot write to the topic, as a sentence. `None` if they can.

@@ -2,7 +2,6 @@
 
 use crate::{CHANGE_TIME, GroupOffsets, OffsetImporter, caller};
 use std::collections::BTreeMap;
-use thalweg_metadata::mirror::Phase;
 use thalweg_proto::internal::v1::MirroredOffsets;
 use thalweg_proto::{ApiError, v1};
 use thalweg_types::ErrorCode;
@@ -41,8 +40,9 @@ impl OffsetImporter {
         let mut due = Vec::new();
         let mut is_ahead = false;
         for v1::OffsetToCommit { topic, partition, offset, .. } in queue.offsets.iter().cloned() {
-            let origin = image.topic(&topic).and_then(|topic| topic.unpromoted_mirror());
-            let is_accepted = origin.is_some_and(|origin| accepted_stage(&origin.phase) == stage);
+            let is_final = stage == MirroredOffsets::Final;
+            let is_accepted =
+                image.topic(&topic).is_some_and(|topic| topic.takes_mirrored(is_final).is_some());
             match reached.get(&(topic.clone(), partition)) {
                 Some(start) if *start >= offset => is_ahead |= *start > offset,
                 _ if is_accepted => due.push(v1::NewOffset { topic, partition, offset }),
@@ -55,9 +55,4 @@ impl OffsetImporter {
         }
         Ok(())
     }
-}
-
-/// The stage whose offsets a topic takes. A late import from before a promotion must not replace the final offsets.
-fn accepted_stage(phase: &Phase) -> MirroredOffsets {
-    if *phase == Phase::Copying { MirroredOffsets::Running } else { MirroredOffsets::Final }
 }

@@ -105,7 +105,8 @@ pub async fn expect_message_ids(partition: &Partition, end: Offset) -> Result<()
 }
 
 /// Appends batches to a partition that is being restored or mirrored, as its leader in `epoch`. They must not begin below
-/// the log's end. Checks their checksums and order, but not their producers or the topic's settings.
+/// the log's end. Checks their checksums and order, but not their producers or the topic's settings. Retention counts
+/// them as written `age_ms` ago.
 ///
 /// Errors: `NOT_LEADER`, `CORRUPT_BATCH`, `STORAGE_ERROR`. Some of the batches may then be appended.
 pub async fn append(
@@ -113,15 +114,17 @@ pub async fn append(
     partition: &Arc<Partition>,
     epoch: LeaderEpoch,
     batches: Vec<Bytes>,
+    age_ms: i64,
 ) -> Result<(), ApiError> {
     engine.replicas.room_on_disks().await;
     check_leads(partition, epoch)?;
     let log = Arc::clone(partition.log());
     let now = engine.clock.steady();
+    let written = now.saturating_add_millis(-age_ms.max(0));
     let bytes = batches.iter().map(Bytes::len).sum();
     let appended = blocking::run(move || {
         let pieces = Vec::from_iter(batches.iter().map(|piece| &piece[..]));
-        log.append_pieces_as_follower(&pieces, epoch, now, now).map_err(|error| errors::of_append(&error))
+        log.append_pieces_as_follower(&pieces, epoch, now, written).map_err(|error| errors::of_append(&error))
     });
     let appended =
         appended.await.map_err(|error| errors::internal("the records could not be appended", error))?;

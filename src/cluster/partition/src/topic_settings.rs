@@ -42,6 +42,8 @@ pub struct TopicSettings {
     pub is_restoring: bool,
     /// Whether the topic is a mirror that is not promoted. Its leaders take only copied batches too.
     pub is_mirror: bool,
+    /// When its copy began, if it is or was a mirror. Its records can be older than that.
+    pub mirrored_since: Option<Timestamp>,
     /// Why clients cannot write, if so.
     pub read_only: Option<Arc<str>>,
 }
@@ -86,6 +88,7 @@ impl From<&TopicConfig> for TopicSettings {
             },
             is_restoring: false,
             is_mirror: false,
+            mirrored_since: None,
             read_only: None,
         }
     }
@@ -97,6 +100,7 @@ impl TopicSettings {
         TopicSettings {
             is_restoring: topic.is_restoring(),
             is_mirror: topic.unpromoted_mirror().is_some(),
+            mirrored_since: topic.mirror.as_ref().map(|origin| origin.since),
             read_only: topic.read_only_reason().map(Arc::from),
             ..TopicSettings::from(&*topic.config)
         }

@@ -1,6 +1,9 @@
 //! Keeps a restored topic as protected as its original.
 
-use crate::{CALL_TIME, Cut, Import, Mode, Parts, TopicCopy, TopicState, decode_part, encode_part};
+use crate::{
+    CALL_TIME, Cut, Import, Mirrored, Mode, Parts, Replacement, TopicCopy, TopicState, decode_part,
+    encode_part,
+};
 use bytes::Bytes;
 use std::sync::Arc;
 use thalweg_cluster_logs::{CallFuture, LocalBroker};
@@ -51,6 +54,14 @@ impl TopicState for DenyRules {
             }
             Ok(())
         })
+    }
+
+    fn replacement<'a>(
+        &'a self,
+        _: &'a dyn Cut,
+        _: Mirrored<'a>,
+    ) -> CallFuture<'a, Option<Box<dyn Replacement + 'a>>> {
+        Box::pin(async { Ok(None) })
     }
 }
 

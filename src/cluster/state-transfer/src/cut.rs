@@ -26,6 +26,11 @@ pub trait Cut: Send + Sync {
     /// The access rules.
     fn access_rules(&self) -> Vec<AccessRule>;
 
+    /// Whether a group or queue belongs to the cut. Fails if it should, but its state must not be shown.
+    fn has_reader(&self, _id: &str) -> Result<bool, ApiError> {
+        Ok(true)
+    }
+
     /// The number of partitions of an internal topic. 0 if there is no such topic.
     fn shard_count(&self, topic: &str) -> usize;
 

@@ -1,21 +1,23 @@
 //! A topic is more than its records. This crate carries the rest of its state to a restored topic
-//! (design/backup.md).
+//! (design/backup.md), or to a mirror (design/mirror.md).
 //!
 //! ```text
 //!   Cut ─► TopicState::export ─► parts ─► TopicState::import ─► the feature's servers
 //! ```
 //! A backup supplies the [`Cut`], and calls [`States::transfer`] when the topics have all their records. Tiered storage
-//! exports from a [`LiveCut`], and stores the parts until a restore imports them. Neither knows what the parts mean.
-//! Stored parts must stay readable.
+//! exports from a [`LiveCut`], and stores the parts until a restore imports them. A mirror gives its source's parts
+//! to a [`Replacement`]. None of them knows what the parts mean. Stored parts must stay readable.
 #![forbid(unsafe_code)]
 
 mod access;
 mod cut;
 mod live;
+mod mirrored;
 
 pub use access::{DenyRules, protect_copy};
 pub use cut::{Cut, OpenTransaction, records_of, replay, shards, unreadable};
 pub use live::LiveCut;
+pub use mirrored::{Mirrored, Replaced, Replacement};
 
 use bytes::Bytes;
 use futures_util::future::try_join;
@@ -152,6 +154,19 @@ pub trait TopicState: Send + Sync {
     /// Called when the topics have got all the saved state that they get, also if that is none. It can be repeated like
     /// an import.
     fn end_import<'a>(&'a self, _topics: &'a [TopicCopy]) -> CallFuture<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Reads the state that mirror topics have in this cluster's cut, so that their source's can replace it. `None` if
+    /// mirrors follow this kind for the whole cluster, and not for each topic.
+    fn replacement<'a>(
+        &'a self,
+        own: &'a dyn Cut,
+        mirrored: Mirrored<'a>,
+    ) -> CallFuture<'a, Option<Box<dyn Replacement + 'a>>>;
+
+    /// Waits until a [`LiveCut`] has every change that was admitted before these topics became read-only.
+    fn await_earlier_changes<'a>(&'a self, _topics: &'a [TopicCopy]) -> CallFuture<'a, ()> {
         Box::pin(async { Ok(()) })
     }
 

@@ -24,18 +24,28 @@ const READ_BYTES: usize = 1 << 20;
 /// The pause between two reads that an open transaction holds back.
 const TRANSACTION_PAUSE: Duration = Duration::from_millis(100);
 
+/// Decides [`Cut::has_reader`].
+type ReaderChoice<'a> = &'a (dyn Fn(&str) -> Result<bool, ApiError> + Sync);
+
 /// The committed state of this cluster. Each log is read up to the end that it has at that time, so the state is
 /// consistent only with ends of the topics that are looked up afterwards.
 pub struct LiveCut<'a> {
     logs: &'a dyn Logs,
     image: Arc<MetadataImage>,
     read_bytes: AtomicUsize,
+    has_reader: ReaderChoice<'a>,
 }
 
 impl<'a> LiveCut<'a> {
     /// Reads nothing yet.
     pub fn new(logs: &'a dyn Logs, image: Arc<MetadataImage>) -> LiveCut<'a> {
-        LiveCut { logs, image, read_bytes: AtomicUsize::new(0) }
+        LiveCut { logs, image, read_bytes: AtomicUsize::new(0), has_reader: &|_| Ok(true) }
+    }
+
+    /// The same cut with only some groups and queues.
+    #[must_use]
+    pub fn with_readers(self, has_reader: ReaderChoice<'a>) -> LiveCut<'a> {
+        LiveCut { has_reader, ..self }
     }
 
     /// The bytes that exports have read so far.
@@ -97,6 +107,10 @@ impl Cut for LiveCut<'_> {
 
     fn access_rules(&self) -> Vec<AccessRule> {
         self.image.access().rules().iter().collect()
+    }
+
+    fn has_reader(&self, id: &str) -> Result<bool, ApiError> {
+        (self.has_reader)(id)
     }
 
     fn shard_count(&self, topic: &str) -> usize {

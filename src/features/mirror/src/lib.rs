@@ -2,16 +2,18 @@
 //!
 //! ```text
 //!   every broker              copy ─────► fetches the batches of the partitions that it leads
-//!   the elected broker        follow ───► topics, settings, group offsets, schemas, access rules
+//!   the elected broker        follow ───► topics, settings, group offsets, the features' state, schemas, access rules
 //!   the called broker         promote ──► fences the source, waits for the copy, ends it
 //!                                │
-//!                             source ───► connections with Kafka's protocol
+//!                             source ───► connections with Kafka's protocol, and with gRPC for the state
+//!   a broker of the source    export ───► the features' state, access rules
 //! ```
 #![forbid(unsafe_code)]
 
 mod admin;
 mod copy;
 mod describe;
+mod export;
 mod follow;
 mod peer;
 mod problem;
@@ -24,12 +26,13 @@ mod tasks;
 pub use status::Figures;
 
 use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
 use status::Status;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_cluster_logs::caller::Caller;
+use thalweg_cluster_logs::caller::{Access, Caller};
 use thalweg_cluster_logs::{BrokerContext, CallFuture, LocalBroker, Logs};
 use thalweg_cluster_tasks::ClusterTasks;
 use thalweg_metadata::MetadataImage;
@@ -39,8 +42,11 @@ use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::Dialer;
 pub use thalweg_schema_rules::SourceRegistry;
+use thalweg_state_transfer::States;
 use thalweg_types::config::Overrides;
+use thalweg_types::feature_level::MIRRORED_STATE_LEVEL;
 use thalweg_types::{ErrorCode, TopicId};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 /// The time limit of a change of the metadata, or of a call to a coordinator.
@@ -67,8 +73,11 @@ pub struct Mirrors {
     logs: Arc<dyn Logs>,
     tasks: Arc<ClusterTasks>,
     offsets: Arc<OffsetImporter>,
+    states: States,
     destination: Arc<dyn Destination>,
     dialer: Dialer,
+    /// Limits the exports that run for other clusters' mirrors.
+    exports: Semaphore,
     /// What this broker knows about the progress of each mirror.
     statuses: Mutex<BTreeMap<String, Arc<Status>>>,
 }
@@ -103,11 +112,23 @@ impl Mirrors {
         logs: Arc<dyn Logs>,
         tasks: Arc<ClusterTasks>,
         offsets: Arc<OffsetImporter>,
+        states: States,
         destination: Arc<dyn Destination>,
         dialer: Dialer,
     ) -> Mirrors {
         let context = local.context.clone();
-        Mirrors { local, context, logs, tasks, offsets, destination, dialer, statuses: Mutex::default() }
+        Mirrors {
+            local,
+            context,
+            logs,
+            tasks,
+            offsets,
+            states,
+            destination,
+            dialer,
+            exports: Semaphore::new(export::MAX_RUNNING),
+            statuses: Mutex::default(),
+        }
     }
 
     /// Does this broker's part of all mirrors, until the shutdown.
@@ -139,6 +160,29 @@ impl Mirrors {
         request: internal::CloseMirrorPartitionsRequest,
     ) -> CallFuture<'_, internal::CloseMirrorPartitionsResponse> {
         Box::pin(promote::close_here(self, request))
+    }
+
+    /// Whether all servers can export and import the features' state for mirrors.
+    pub fn carries_state(&self) -> bool {
+        self.context.metadata.image().feature_level() >= MIRRORED_STATE_LEVEL
+    }
+
+    /// Serves the ExportState of another cluster's mirror.
+    pub fn export_state(
+        self: Arc<Self>,
+        access: Access,
+        request: internal::ExportStateRequest,
+    ) -> BoxStream<'static, Result<internal::ExportStateResponse, ApiError>> {
+        export::state(self, access, request)
+    }
+
+    /// Serves the ExportRules of another cluster's mirror.
+    pub fn export_rules<'a>(
+        &'a self,
+        access: &'a Access,
+        request: &'a internal::ExportRulesRequest,
+    ) -> CallFuture<'a, internal::ExportRulesResponse> {
+        Box::pin(export::rules(self, access, request))
     }
 
     /// The values for the metrics, by the name of the mirror.

@@ -12,7 +12,7 @@ use thalweg_types::{Endpoint, ErrorCode, TopicName};
 /// The name of the mechanism that sends the password itself.
 pub const PLAIN: &str = "PLAIN";
 const MAX_ADDRESSES: usize = 32;
-const MAX_PATTERNS: usize = 1_000;
+pub const MAX_PATTERNS: usize = 1_000;
 /// The longest pattern, user or password, in bytes.
 const MAX_TEXT_BYTES: usize = 1_024;
 /// The largest TLS file, in bytes. The list of all public CAs has about 200 KiB.
@@ -154,6 +154,11 @@ pub fn wants_topic(spec: &MirrorSpec, name: &str) -> bool {
     let is_of_brokers = TOPICS_OF_BROKERS.iter().any(|pattern| matches(pattern, name))
         && spec.topics.iter().all(|pattern| pattern != name);
     !is_reserved(name) && !is_of_brokers && !is_excluded && matches_any(&spec.topics, name)
+}
+
+/// Whether a mirror has no pattern that limits its topics, apart from its exclusions.
+pub fn selects_all_topics(spec: &MirrorSpec) -> bool {
+    spec.topics.is_empty() || spec.topics.iter().any(|pattern| pattern == "*")
 }
 
 /// Whether one of the patterns matches a name. No patterns stand for all names.

@@ -45,6 +45,8 @@ pub struct CopyProgress {
     pub source_end: Option<Offset>,
     /// When the log last had all records of the source, or when this broker began to lead.
     pub caught_up: Instant,
+    /// How long the log may have lacked records when this broker began to lead. Zero once it has had all.
+    behind_before: Duration,
     /// By the wall clock: when the log last had all records of the source, or had none at all.
     pub complete_at: Option<Timestamp>,
     /// An end that the source had, and when. The log has not reached it yet.
@@ -59,6 +61,10 @@ pub struct Following {
     pub since: Instant,
     /// When the group offsets that were committed last were read.
     pub offsets_read_at: Option<Instant>,
+    /// Whether the source exports the features' state.
+    pub carries_state: bool,
+    /// When the state that was imported last was read.
+    pub state_read_at: Option<Instant>,
     /// The last findings of each kind of work, and since when it has had problems.
     findings: BTreeMap<&'static str, (Findings, Instant)>,
 }
@@ -79,11 +85,13 @@ pub struct Figures {
 }
 
 impl Led {
-    pub fn new(partition: Arc<Partition>) -> Led {
+    /// `behind_ms`: how long ago the log is known to have had all records.
+    pub fn new(partition: Arc<Partition>, behind_ms: i64) -> Led {
         let progress = CopyProgress {
             source_start: Offset::ZERO,
             source_end: None,
             caught_up: Instant::now(),
+            behind_before: Duration::from_millis(behind_ms.max(0).unsigned_abs()),
             complete_at: None,
             target: None,
             problem: None,
@@ -118,6 +126,7 @@ impl Led {
         };
         if let Some(at) = reached {
             progress.caught_up = at;
+            progress.behind_before = Duration::ZERO;
             progress.complete_at = Some(now.saturating_add_millis(-millis(at.elapsed())));
             progress.target = None;
         }
@@ -143,9 +152,27 @@ impl Led {
     }
 }
 
+impl CopyProgress {
+    /// The time since the log had all records of the source, or an upper limit for it.
+    fn behind(&self) -> Duration {
+        self.behind_before + self.caught_up.elapsed()
+    }
+}
+
 impl Following {
     pub fn new() -> Following {
-        Following { since: Instant::now(), offsets_read_at: None, findings: BTreeMap::new() }
+        Following {
+            since: Instant::now(),
+            offsets_read_at: None,
+            carries_state: false,
+            state_read_at: None,
+            findings: BTreeMap::new(),
+        }
+    }
+
+    /// When the oldest of the copied offsets and state was read. `None` if some has not been copied yet.
+    fn read_at(&self) -> Option<Instant> {
+        if self.carries_state { self.offsets_read_at.min(self.state_read_at) } else { self.offsets_read_at }
     }
 
     /// Replaces the findings of one kind of work.
@@ -167,8 +194,7 @@ impl Status {
                 name: at.topic.to_string(),
                 partitions: 1,
                 lag: led.lag(&progress),
-                // An earlier leader may have been behind for long.
-                lag_ms: progress.source_end.map(|_| millis(progress.caught_up.elapsed())),
+                lag_ms: Some(millis(progress.behind())),
                 problem: led.problem(&progress).map(|problem| format!("{at}: {problem}")).unwrap_or_default(),
                 ..Default::default()
             };
@@ -180,7 +206,7 @@ impl Status {
         let mut report =
             GetMirrorStatusResponse { topics: topics.into_values().collect(), ..Default::default() };
         if let Some(following) = &*self.following.lock() {
-            report.offsets_age_ms = following.offsets_read_at.map(|at| millis(at.elapsed()));
+            report.offsets_age_ms = following.read_at().map(|at| millis(at.elapsed()));
             for (findings, since) in following.findings.values() {
                 let shown = findings.problems.iter().filter(|problem| is_shown(problem, *since));
                 report.problems.extend(shown.map(|problem| problem.message.clone()));
@@ -202,7 +228,7 @@ impl Status {
         for led in self.led.lock().values() {
             let progress = led.progress.lock();
             figures.lag = figures.lag.saturating_add(led.lag(&progress).unwrap_or(0).unsigned_abs());
-            figures.lag_time = figures.lag_time.max(progress.caught_up.elapsed());
+            figures.lag_time = figures.lag_time.max(progress.behind());
         }
         let following = self.following.lock();
         let Some((following, mirror)) = following.as_ref().zip(image.mirrors().get(name)) else {
@@ -220,7 +246,7 @@ impl Status {
             };
             *figures.topics.entry(state).or_default() += 1;
             if origin.phase.is_read_only() {
-                figures.offsets_age = Some(following.offsets_read_at.unwrap_or(following.since).elapsed());
+                figures.offsets_age = Some(following.read_at().unwrap_or(following.since).elapsed());
             }
         }
         figures

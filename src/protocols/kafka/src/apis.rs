@@ -28,6 +28,18 @@ const MIB: usize = 1 << 20;
 /// The most entries in a list of a request. An entry of one byte can take a hundred in memory.
 const ENTRIES: usize = 10_000;
 
+/// Thalweg's own API, which only mirrors are told about. Neither request nor response has a body. After it, the connection
+/// speaks gRPC, with the login that it has. So a mirror needs no second address and no second credential.
+pub(crate) static BEGIN_GRPC: Api = Api {
+    key: 20_000,
+    kind: Kind::Call,
+    versions: 0..=0,
+    max_bytes: 1_024,
+    max_elements: 0,
+    request_name: "BeginGrpc",
+    flexible: None,
+};
+
 /// How the requests of an API are admitted, and which quota they use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
@@ -104,7 +116,7 @@ impl Api {
     pub(crate) fn find(key: i16, version: i16) -> Result<&'static Api, ProtocolError> {
         let is_meant =
             |api: &&Api| api.key == key && (api.versions.contains(&version) || key == API_VERSIONS);
-        APIS.iter().find(is_meant).ok_or(ProtocolError::Unsupported { key, version })
+        APIS.iter().chain([&BEGIN_GRPC]).find(is_meant).ok_or(ProtocolError::Unsupported { key, version })
     }
 
     pub(crate) fn is_flexible(&self, version: i16) -> bool {
@@ -268,6 +280,7 @@ pub(crate) fn api_versions(
     settings: &Settings,
     header: &Header,
     body: Decoder,
+    serves_grpc: bool,
 ) -> Result<Response, ProtocolError> {
     if !header.is_served() {
         // The client then asks in a version that is known.
@@ -291,6 +304,9 @@ pub(crate) fn api_versions(
             .respond(&message!(wire::ApiVersionsResponse { error_code: codes::REBOOTSTRAP_REQUIRED }));
     }
     let mut response = message!(wire::ApiVersionsResponse { api_keys: APIS.iter().map(announce).collect() });
+    if serves_grpc && header.client_id.as_str() == crate::source::CLIENT_ID {
+        response.api_keys.push(announce(&BEGIN_GRPC));
+    }
     if header.version >= 3 {
         response.finalized_features_epoch = 1;
         response.supported_features = Vec::from_iter(FEATURES.map(|(name, level)| {

@@ -16,6 +16,8 @@ use thalweg_types::{BrokerId, ErrorCode, Offset, ProducerId, TopicId};
 
 /// The value of `isolation_level` for `read_committed`.
 pub(crate) const READ_COMMITTED: i8 = 1;
+/// Thalweg's own tagged field of a partition in a response, with [`StoredPartition::age_ms`] as an `i64`.
+pub(crate) const AGE_TAG: u32 = 20_000;
 
 /// From this version on, requests and responses name topics by their ids.
 const BY_ID: i16 = 13;
@@ -206,7 +208,14 @@ impl Writer {
         }
         self.put_len(Some(stored.batches.iter().map(Bytes::len).sum()))?;
         stored.batches.into_iter().for_each(|batches| self.to.put_shared(batches));
-        self.end_struct();
+        let Some(age_ms) = stored.age_ms.filter(|_| self.is_flexible) else {
+            self.end_struct();
+            return Ok(());
+        };
+        for number in [1, AGE_TAG, size_of::<i64>() as u32] {
+            Encoder::new(&mut self.to.open).write_unsigned_varint(number)?;
+        }
+        self.to.open.put_i64(age_ms);
         Ok(())
     }
 
@@ -234,6 +243,7 @@ mod tests {
         let stored = StoredPartition {
             batches: [large.clone(), large.clone(), small.clone()].to_vec(),
             preferred_replica: Some(BrokerId(2)),
+            age_ms: None,
             aborted: Some(vec![(ProducerId(7), Offset(3))]),
             ends: Ends {
                 high_watermark: Offset(30),

@@ -1,6 +1,6 @@
 //! [`Session`]: the requests of one connection.
 
-use crate::apis::{self, API_VERSIONS, Answering, Kind, MAX_GREETING_BYTES, SASL_HANDSHAKE};
+use crate::apis::{self, API_VERSIONS, Answering, BEGIN_GRPC, Kind, MAX_GREETING_BYTES, SASL_HANDSHAKE};
 use crate::fetch_session::FetchSession;
 use crate::frame::{Header, LEN_BYTES, ProtocolError, Response, frame_head};
 use crate::groups::LastMember;
@@ -52,6 +52,8 @@ pub struct Head {
     /// Whether it must stop at once when its client closes the connection, because it could act on the client's next
     /// transaction.
     pub ends_with_connection: bool,
+    /// Whether the connection speaks gRPC after the response.
+    pub begins_grpc: bool,
     is_harmful_if_late: bool,
 }
 
@@ -116,6 +118,7 @@ impl Session {
                 kind: Kind::Greeting,
                 name: "",
                 ends_with_connection: false,
+                begins_grpc: false,
                 is_harmful_if_late: false,
             }));
         }
@@ -131,6 +134,7 @@ impl Session {
             kind: api.kind,
             name: api.name(),
             ends_with_connection: api.changes_transaction(),
+            begins_grpc: api.key == BEGIN_GRPC.key,
             is_harmful_if_late: api.is_harmful_if_late(),
         }))
     }
@@ -147,7 +151,8 @@ impl Session {
         let (header, body) = Header::decode(frame)?;
         match header.api.key {
             API_VERSIONS => {
-                let response = apis::api_versions(&self.settings, &header, body)?;
+                let response =
+                    apis::api_versions(&self.settings, &header, body, authenticator.serves_grpc())?;
                 Ok(Greeted { response, refusal: None })
             }
             SASL_HANDSHAKE => self.sasl.handshake(&header, &apis::decode(&header, body)?, authenticator),
@@ -166,6 +171,9 @@ impl Session {
         let (header, body) = Header::decode(frame)?;
         if header.api.kind == Kind::Produce {
             return produce::produce(header, body, operations, &mut self.refused).await;
+        }
+        if header.api.key == BEGIN_GRPC.key {
+            return Ok(Box::pin(std::future::ready(header.begin_response().finish())));
         }
         let (settings, member) = (Arc::clone(&self.settings), Arc::clone(&self.member));
         let (fetches, share) = (Arc::clone(&self.fetches), Arc::clone(&self.share));

@@ -1,9 +1,11 @@
 //! The clients of a run with a mirror. Both clusters have the usual producers and readers all the time, so that
 //! writes also arrive at topics that are read-only. One more client commits offsets at the source.
 
+mod jobs;
 mod operator;
 mod repairs;
 
+pub use jobs::work_at_source;
 pub use operator::operate;
 pub use repairs::change_source;
 
@@ -59,6 +61,10 @@ pub struct Sites {
     pub disconnect: Cell<Option<bool>>,
     /// Whether the client that commits offsets still works.
     is_committing: Cell<bool>,
+    /// Set by the operator.
+    must_stop_worker: Cell<bool>,
+    /// Whether the worker of the source's queue has settled its last job.
+    has_worker_stopped: Cell<bool>,
     /// Whether the operator has asked for the failback.
     pub is_failing_back: Cell<bool>,
     /// The operator's current step, with its last error.
@@ -74,6 +80,8 @@ impl Sites {
             events: RefCell::default(),
             disconnect: Cell::default(),
             is_committing: Cell::new(true),
+            must_stop_worker: Cell::default(),
+            has_worker_stopped: Cell::default(),
             is_failing_back: Cell::default(),
             waits_for: RefCell::default(),
         }

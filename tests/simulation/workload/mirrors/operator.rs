@@ -39,11 +39,15 @@ pub async fn operate(sites: Rc<Sites>, takeover: Takeover, faults_for: Duration)
     let run_state = &sites.standby.run_state;
     let mut dice = run_state.dice();
     operator.set_up().await;
+    if takeover != Takeover::AfterRepairs {
+        operator.await_copied_queue().await;
+    }
     run_state.enter(Phase::Faults);
     let delay = dice.time(faults_for / 4, faults_for * 2 / 3);
     match takeover {
         Takeover::Planned => {
             sleep(delay).await;
+            operator.stop_worker().await;
             operator.promote(false).await;
             operator.wait_for_fence().await;
         }
@@ -149,6 +153,7 @@ impl Operator {
         while self.sites.is_committing.get() {
             sleep(PAUSE).await;
         }
+        self.stop_worker().await;
         self.sites.is_failing_back.set(true);
         let request = v1::CreateMirrorRequest { failback: true, ..mirror_of(&self.sites.standby) };
         self.create(&self.source, request).await;
@@ -164,6 +169,7 @@ impl Operator {
             .await;
         }
         self.stop_producers().await;
+        self.finish_jobs(takeover == Takeover::Forced).await;
         self.read_all(standby, &self.standby).await;
         if takeover == Takeover::Forced {
             self.wait_for_failback().await;

@@ -29,7 +29,8 @@ class MirrorServiceStub:
     """Mirrors. A mirror copies the topics, group offsets and schemas of a Kafka or Thalweg cluster continuously, with the
     same offsets. Its topics are read-only until they are promoted.
 
-    Any broker accepts every call. Only super users may call. Repeating a call is harmless.
+    Any broker accepts every call. Only super users may change mirrors, and `describe` on the cluster shows them.
+    Repeating a call is harmless.
     Errors of all calls: INVALID_REQUEST, POLICY_VIOLATION.
     """
 
@@ -75,7 +76,8 @@ class MirrorServiceServicer:
     """Mirrors. A mirror copies the topics, group offsets and schemas of a Kafka or Thalweg cluster continuously, with the
     same offsets. Its topics are read-only until they are promoted.
 
-    Any broker accepts every call. Only super users may call. Repeating a call is harmless.
+    Any broker accepts every call. Only super users may change mirrors, and `describe` on the cluster shows them.
+    Repeating a call is harmless.
     Errors of all calls: INVALID_REQUEST, POLICY_VIOLATION.
     """
 
@@ -166,7 +168,8 @@ class MirrorService:
     """Mirrors. A mirror copies the topics, group offsets and schemas of a Kafka or Thalweg cluster continuously, with the
     same offsets. Its topics are read-only until they are promoted.
 
-    Any broker accepts every call. Only super users may call. Repeating a call is harmless.
+    Any broker accepts every call. Only super users may change mirrors, and `describe` on the cluster shows them.
+    Repeating a call is harmless.
     Errors of all calls: INVALID_REQUEST, POLICY_VIOLATION.
     """
 

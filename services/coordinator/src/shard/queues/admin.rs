@@ -368,10 +368,7 @@ fn largest_tenants(queue: &Queue) -> Vec<v1::QueueTenant> {
 
 /// Whether a mirror decides what a topic has, and where its queues are.
 fn follows_another_log(id: TopicId, topics: &dyn ImageTopics) -> bool {
-    topics
-        .image()
-        .topic_by_id(id)
-        .is_some_and(|topic| topic.unpromoted_mirror().is_some() || topic.config.replaced_by.is_some())
+    topics.image().topic_by_id(id).is_some_and(|topic| topic.is_read_only())
 }
 
 /// Checks that these partitions have no dead records that only the queue knows, each from an offset on.

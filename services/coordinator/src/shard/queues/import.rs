@@ -17,6 +17,9 @@ impl Shard {
         cx: &mut Context<'_>,
     ) -> Result<QueueReply, Refusal> {
         check_metadata(request.metadata_version, cx.topics)?;
+        if let Some(mirrored) = &request.mirrored {
+            return self.mirror_queue(request, mirrored, client, cx);
+        }
         let topics = self.waiting_topics(request, cx)?;
         let room = self.queues.partition_room();
         if request.is_end {
@@ -57,7 +60,7 @@ impl Shard {
     }
 }
 
-fn decode(request: &ImportQueue) -> Result<Vec<QueueChange>, Refusal> {
+pub(super) fn decode(request: &ImportQueue) -> Result<Vec<QueueChange>, Refusal> {
     let mut part = Vec::new();
     for record in &request.records {
         let decoded = QueueRecord::decode(&record.key, Some(&record.value));
@@ -66,7 +69,7 @@ fn decode(request: &ImportQueue) -> Result<Vec<QueueChange>, Refusal> {
     Ok(part)
 }
 
-fn imported_topic(topic: &internal::ImportedTopic) -> Result<ImportedTopic, Refusal> {
+pub(super) fn imported_topic(topic: &internal::ImportedTopic) -> Result<ImportedTopic, Refusal> {
     let id = |bytes: &[u8]| {
         bytes.try_into().map(TopicId).map_err(|_| wire::invalid("topics", "an id has 16 bytes"))
     };

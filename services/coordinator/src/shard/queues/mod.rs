@@ -10,6 +10,7 @@ mod budget;
 mod clock;
 mod dead;
 mod import;
+mod mirrored;
 mod scan_turns;
 mod settle;
 #[cfg(test)]
@@ -326,14 +327,19 @@ impl Shard {
 
     /// Lets the queues follow created, extended and deleted topics.
     pub(super) fn queues_follow_topics(&mut self, topics: &dyn ImageTopics, now: Now, out: &mut Output) {
-        let of_shard = TopicsOfShard { topics, shard: self.at };
         for id in Vec::from_iter(self.queues.all.keys().cloned()) {
-            let room = self.queues.partition_room();
-            self.with_queue(&mut Context { id: &id, topics, now, out }, |entry, time| {
-                entry.queue.follow_topics(&of_shard, room, time);
-                entry.waiters.values_mut().for_each(|waiter| waiter.follow_topics(topics));
-            });
+            self.queue_follows_topics(&mut Context { id: &id, topics, now, out });
         }
+    }
+
+    fn queue_follows_topics(&mut self, cx: &mut Context<'_>) {
+        let topics = cx.topics;
+        let of_shard = TopicsOfShard { topics, shard: self.at };
+        let room = self.queues.partition_room();
+        self.with_queue(cx, |entry, time| {
+            entry.queue.follow_topics(&of_shard, room, time);
+            entry.waiters.values_mut().for_each(|waiter| waiter.follow_topics(topics));
+        });
     }
 
     /// Ends the locks and pauses whose time is over.

@@ -8,10 +8,17 @@ use super::refusals::Refusals;
 use crate::Shutdown;
 use crate::net::{BoxedIo, Connection, Incoming};
 use crate::tls::{Opened, PeerName, RefusedCertificate};
+use http::{Request, Response};
+use hyper::server::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::time::timeout;
 use tokio_util::task::TaskTracker;
+use tonic::body::Body;
+use tower::Service;
 
 /// A connection that the limits allow, after TLS has begun.
 pub struct Accepted {
@@ -71,4 +78,25 @@ pub async fn serve_connections<F: Future<Output = ()> + Send>(
     .await;
     connections.close();
     connections.wait().await;
+}
+
+/// Serves one gRPC service on a connection that has begun with another protocol, until the peer closes it.
+pub async fn continue_with_grpc<S>(io: BoxedIo, config: &ServerConfig, service: S)
+where
+    S: Service<Request<hyper::body::Incoming>, Response = Response<Body>, Error = Infallible> + Clone,
+    S: Send + 'static,
+    S::Future: Send,
+{
+    /// The most calls at a time.
+    const MAX_CALLS: u32 = 8;
+    let mut builder = http2::Builder::new(TokioExecutor::new());
+    builder
+        .timer(TokioTimer::new())
+        .max_concurrent_streams(MAX_CALLS)
+        .max_header_list_size(config.max_header_list_size)
+        .keep_alive_interval(config.keepalive_interval)
+        .keep_alive_timeout(config.keepalive_timeout);
+    if let Err(error) = builder.serve_connection(TokioIo::new(io), TowerToHyperService::new(service)).await {
+        tracing::debug!(%error, "a connection ends");
+    }
 }

@@ -114,7 +114,8 @@ impl LocalPartitions {
     }
 
     /// Appends batches with their offsets, leader epochs and producers to a partition that is being restored or
-    /// mirrored, as its leader in `epoch`. The batches must not begin below the log's end.
+    /// mirrored, as its leader in `epoch`. The batches must not begin below the log's end. Retention counts them as
+    /// written `age_ms` ago.
     ///
     /// Errors: `NOT_LEADER`, `CORRUPT_BATCH`, `STORAGE_ERROR`. Some of the batches may then be appended.
     pub async fn append_copies(
@@ -122,8 +123,9 @@ impl LocalPartitions {
         partition: &Arc<Partition>,
         epoch: LeaderEpoch,
         batches: Vec<Bytes>,
+        age_ms: i64,
     ) -> Result<(), ApiError> {
-        copy::append(&self.engine, partition, epoch, batches).await
+        copy::append(&self.engine, partition, epoch, batches, age_ms).await
     }
 
     /// Waits until all in-sync replicas have a write.

@@ -177,13 +177,17 @@ impl Session {
             if has_batches || batches.has_more() {
                 self.reader.seek(key, from);
             }
+            let age_ms = (has_batches && self.with_redriven_jobs).then(|| {
+                at.partition
+                    .age_at(batches.next_offset.advance(-1), self.reader.local().engine.clock.steady())
+            });
             // Plan to read as much again from the partitions that have more.
             if has_batches && batches.has_more() && left > 0 {
                 planned.push((at, entry.wanted.max_bytes.min(left)));
                 left = left.saturating_sub(entry.wanted.max_bytes);
             }
             if std::mem::replace(&mut entry.sent, batches.ends) != batches.ends || has_batches {
-                results.push((name, Ok(stored(batches, self.committed_only))));
+                results.push((name, Ok(StoredPartition { age_ms, ..stored(batches, self.committed_only) })));
             }
         }
         (results, polled.held, planned)
@@ -267,5 +271,6 @@ fn stored(Batches { pieces, mut aborted, ends, .. }: Batches, committed_only: bo
         aborted: committed_only.then_some(aborted),
         ends,
         preferred_replica: None,
+        age_ms: None,
     }
 }

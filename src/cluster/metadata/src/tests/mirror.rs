@@ -127,7 +127,12 @@ fn users_change_nothing_that_follows_the_source() {
 fn a_fence_raises_the_leader_epochs_and_can_be_removed() {
     let mut cluster = Cluster::with_brokers(&[1]);
     cluster.run(create("t", counts(1, 1))).unwrap();
-    let successor = Successor { cluster: "a/b".to_owned(), topic: topic_id("copy"), since: Timestamp(7) };
+    let successor = Successor {
+        cluster: "a/b".to_owned(),
+        topic: topic_id("copy"),
+        since: Timestamp(7),
+        has_all_state: true,
+    };
     assert_eq!(Successor::parse(&successor.to_string()).as_ref(), Some(&successor));
     cluster.run(alter("t", &[(REPLACED_BY, &successor.to_string())], &[])).unwrap();
     assert_eq!((is_writable(&cluster), cluster.image.topic("t").unwrap().leader_epochs()), (false, 1));

@@ -67,7 +67,9 @@ fn overdue_cause(tier: &BrokerTier, partition: &Partition, now: Timestamp) -> Op
     if from >= log.log_end_offset() {
         return None;
     }
-    let age = Duration::from_millis(log.age_at(from, now).unsigned_abs());
+    let oldest_ms =
+        partition.role().settings.mirrored_since.map_or(i64::MAX, |since| now.millis_since(since).max(0));
+    let age = Duration::from_millis(log.age_at(from, now).min(oldest_ms).unsigned_abs());
     let max_lag = Duration::from_millis(log.config().segment_ms.unsigned_abs());
     if age <= max_lag + tier.long_interval() * UPLOAD_ALLOWANCE {
         return None;

@@ -180,6 +180,15 @@ impl Partition {
         self.tier().loaded().map_or_else(Vec::new, |manifest| manifest.gaps(passed))
     }
 
+    /// Like [`Log::age_at`], also for the records in the store if their manifest is loaded.
+    pub fn age_at(&self, offset: Offset, now: Timestamp) -> i64 {
+        let manifest = self.tier().loaded().filter(|_| offset < self.log().log_start_offset());
+        match manifest.as_ref().and_then(|manifest| manifest.segments_from(offset).first()) {
+            Some(uploaded) => now.millis_since(uploaded.last_written).max(0),
+            None => self.log().age_at(offset, now),
+        }
+    }
+
     /// How far the uploads are behind. `None` without `remote.storage.enable`.
     pub fn upload_lag(&self, now: Timestamp) -> Option<UploadLag> {
         self.role().settings.tier_mode.is_enabled().then_some(())?;

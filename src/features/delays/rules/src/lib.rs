@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 mod message_ids;
+pub mod mirrored;
 mod shard;
 pub mod stored;
 #[cfg(test)]

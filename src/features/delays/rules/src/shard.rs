@@ -238,6 +238,12 @@ impl Shard {
         Some(self.producers.get(&(id, target))?.last?.sequence)
     }
 
+    /// The last sequence of a producer in each partition that has one.
+    pub(super) fn last_sequences(&self, id: ProducerId) -> impl Iterator<Item = (Target, Sequence)> {
+        let of_producer = self.producers.iter().filter(move |((own, _), _)| *own == id);
+        of_producer.filter_map(|((_, target), producer)| Some((*target, producer.last?.sequence)))
+    }
+
     /// The producers that should be forgotten, the oldest first.
     pub fn expired_producers(&self, now: Timestamp) -> Vec<(ProducerId, Target)> {
         let mut all = Vec::from_iter(self.producers.iter().map(|(key, producer)| (producer.stored, *key)));

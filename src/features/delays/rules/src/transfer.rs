@@ -12,7 +12,7 @@ use thalweg_types::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 /// The size at which a part is full. A delivery may have to read a whole batch for one record.
 const PART_BYTES: usize = 64 << 10;
 /// Parts are not compressed.
-const MAX_INFLATED: usize = 0;
+pub(super) const MAX_INFLATED: usize = 0;
 
 /// A part of an export.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,12 +42,23 @@ struct OfPartition {
     delivered: Option<(Changes, BTreeMap<Place, Place>)>,
 }
 
-fn new_batch() -> Changes {
+pub(super) fn new_batch() -> Changes {
     Changes::new(Timestamp(0), 0)
 }
 
+/// Whether a change of the log still holds at its end, where the state is `shard`.
+pub(super) fn is_left(shard: &Shard, target: Target, change: &Change<'_>) -> bool {
+    match *change {
+        Change::Waiting(place, Some(_)) => {
+            shard.waiting(target).is_some_and(|waiting| waiting.contains(place))
+        }
+        Change::MessageId(id, Some(end)) => shard.message_ids().window_end(target, id) == Some(end),
+        _ => false,
+    }
+}
+
 /// Adds a change for another batch, which begins at `base`. Returns the new place of a waiting record.
-fn copy(
+pub(super) fn copy(
     to: &mut Changes,
     base: Offset,
     target: Target,
@@ -55,7 +66,7 @@ fn copy(
     record: &RecordView<'_>,
 ) -> Option<Place> {
     let headers = Vec::from_iter(record.headers.iter());
-    let Change::Waiting(place, message) = change else {
+    let Change::Waiting(place, message @ Some(_)) = change else {
         to.add(target, &change, &headers);
         return None;
     };
@@ -83,12 +94,7 @@ impl Export {
             return;
         };
         let waiting = self.shard.waiting(target);
-        let is_left = match change {
-            Change::Waiting(place, Some(_)) => waiting.is_some_and(|waiting| waiting.contains(place)),
-            Change::MessageId(id, Some(end)) => self.shard.message_ids().window_end(target, id) == Some(end),
-            _ => false,
-        };
-        if !is_left {
+        if !is_left(&self.shard, target, &change) {
             return;
         }
         let partition = self.partitions.entry(target).or_default();
@@ -139,7 +145,7 @@ pub struct PartitionImport<'a> {
 
 impl PartitionImport<'_> {
     /// The shard counts the parts as the sequences of this id, which no producer gets.
-    const PRODUCER: ProducerId = ProducerId(ProducerId::OF_WRITES.start);
+    pub(super) const PRODUCER: ProducerId = ProducerId(ProducerId::OF_WRITES.start);
 
     /// The number of the part that the shard needs next.
     pub fn next_sequence(&self, shard: &Shard) -> Sequence {

@@ -77,7 +77,9 @@ pub fn count(state: &Shard, image: &MetadataImage, now: TimeRange, topic: &str) 
     let wanted =
         state.partitions().filter(|(_, waiting)| topic.is_empty() || waiting.topic.as_str() == topic);
     sum(wanted.map(|(target, waiting)| {
-        let is_deliverable = topic_of(image, target).is_some();
+        let topic = topic_of(image, target);
+        let is_deliverable = topic.is_some();
+        let is_delivered_here = topic.is_some_and(|topic| !topic.is_read_only());
         let next = if is_deliverable { waiting.next() } else { None };
         v1::TopicDelays {
             topic: waiting.topic.to_string(),
@@ -86,6 +88,7 @@ pub fn count(state: &Shard, image: &MetadataImage, now: TimeRange, topic: &str) 
             next_due_ms: next.map(|next| next.due.as_millis()),
             // By the latest clock, because one that is behind holds records back.
             lateness_ms: next
+                .filter(|_| is_delivered_here)
                 .and_then(|next| now.latest.millis_since(waiting.late_from(next)).try_into().ok())
                 .unwrap_or(0),
             undeliverable_records: if is_deliverable { 0 } else { waiting.records() },
@@ -272,6 +275,7 @@ async fn remove<'a>(
     let message_ids = message_ids_of(delays, shard, target, &matches).await?;
     let state = shard.state().await?;
     let Some(waiting) = state.waiting(target) else { return Ok(Vec::new()) };
+    shard.check_not_read_only(target)?;
     matches.retain(|found| waiting.contains(found.place));
     let mut places = Vec::from_iter(matches.iter().map(|found| found.place));
     let is_late = |place: &Place| waiting.is_being_delivered(*place) && !planted(Bug::CancelTooLate);

@@ -10,6 +10,7 @@ mod calls;
 mod deliver;
 mod find;
 mod inspect;
+mod mirrored;
 mod repeats;
 mod replace;
 mod reschedule;

@@ -174,6 +174,7 @@ async fn replace(
         let place = original.place;
         let waiting = state.waiting(original.target).filter(|waiting| waiting.contains(place));
         let Some(waiting) = waiting else { continue };
+        shard.check_not_read_only(original.target)?;
         if !waiting.is_committed(place) {
             // The copy would survive an abort.
             let message = format!(

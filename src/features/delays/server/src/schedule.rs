@@ -146,8 +146,8 @@ impl Schedule {
             if self.busy.contains(&target) || self.paused.contains_key(&target) {
                 continue;
             }
-            let Some(topic) =
-                inspect::topic_of(&image, target).filter(|topic| !topic.awaits_restored_offsets())
+            let topic = inspect::topic_of(&image, target);
+            let Some(topic) = topic.filter(|topic| !topic.awaits_restored_offsets() && !topic.is_read_only())
             else {
                 continue;
             };

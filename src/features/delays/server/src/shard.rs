@@ -143,6 +143,26 @@ impl LedShard {
         )
     }
 
+    /// Appends the batch that `build` makes for the log's end. Hold the [`state`](Self::state) meanwhile.
+    pub fn append_at_end(&self, build: impl Fn(Offset) -> Result<Bytes, ApiError>) -> Result<(), ApiError> {
+        loop {
+            let end = self.partition.log().log_end_offset();
+            match self.append(build(end)?, AppendOptions { end: Some(end), ..AppendOptions::OWN }) {
+                // The key of each record has its offset, and a transaction marker has taken the first one.
+                Err(error) if error.code == ErrorCode::OffsetConflict => {}
+                appended => return appended.map(drop),
+            }
+        }
+    }
+
+    /// Refuses a change of the records of a mirror topic or a fenced topic. Another cluster decides about these. Hold the
+    /// [`state`](Self::state) meanwhile, so that a promotion either sees the change, or it is refused.
+    pub fn check_not_read_only(&self, target: Target) -> Result<(), ApiError> {
+        let image = self.local.context.metadata.image();
+        let reason = image.topic_by_id(target.topic_id).and_then(|topic| topic.read_only_reason());
+        reason.map_or(Ok(()), |reason| Err(ApiError::new(ErrorCode::PolicyViolation, reason)))
+    }
+
     /// Appends changes that belong to no transaction. Hold the [`state`](Self::state) meanwhile.
     pub fn change<'a>(&self, all: impl IntoIterator<Item = (Target, Change<'a>)>) -> Result<Write, ApiError> {
         let mut changes = Changes::new(self.local.context.clock.now(), 0);

@@ -1,21 +1,22 @@
 //! Exports and imports the records that wait for a topic, and their message ids.
 
 use super::Delays;
+use super::mirrored::{self, MirroredRecords};
 use super::route::{self, ShardClient};
 use bytes::Bytes;
 use futures_util::TryStreamExt;
+use futures_util::future::try_join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_delay_rules::transfer::{Export, Part, PartitionImport};
 use thalweg_delay_rules::{MAX_SHARD_MEMORY, Shard, Target, shard_of, stored};
-use thalweg_partition::append::AppendOptions;
 use thalweg_partition::errors;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::{ImportInShardRequest, ImportInShardResponse};
 use thalweg_state_transfer::{
-    Cut, Import, Mode, OpenTransaction, Parts, TopicCopy, TopicOfRecord, TopicState, caller, malformed_part,
-    records_of, shards, unreadable,
+    Cut, Import, Mirrored, Mode, OpenTransaction, Parts, Replacement, TopicCopy, TopicOfRecord, TopicState,
+    caller, malformed_part, records_of, unreadable,
 };
 use thalweg_types::batch::{BatchError, BatchIter, BatchRef, check_crc};
 use thalweg_types::internal_topics::DELAYED_TOPIC;
@@ -34,7 +35,7 @@ impl TopicState for DelayedState {
     fn export<'a>(&'a self, cut: &'a dyn Cut, topics: &'a [TopicCopy], parts: Parts) -> CallFuture<'a, ()> {
         Box::pin(async move {
             let ids = BTreeSet::from_iter(topics.iter().map(|topic| topic.source_id));
-            for shard in shards_of(cut, topics) {
+            for shard in shards_of(cut.shard_count(DELAYED_TOPIC), topics) {
                 let state = load(cut, shard).await?;
                 let mut export = Export::new(state);
                 let mut reads = cut.read(DELAYED_TOPIC, shard);
@@ -63,17 +64,21 @@ impl TopicState for DelayedState {
             let mut request = ImportInShardRequest::decode(part).map_err(malformed_part)?;
             let topic = import.topics.iter().find(|topic| topic.source_id.0 == *request.topic_id);
             let (Some(topic), Mode::Apply) = (topic, import.mode) else { return Ok(()) };
-            let delays = &self.0;
-            let until = caller().until();
             request.topic_id = topic.id.0.to_vec().into();
-            request.shard =
-                shard_of(topic.name.as_str(), request.partition, route::create_topic(delays, until).await?);
-            let to = route::to_shard(request.shard, until);
-            let here = |request| delays.import_in_shard(request, until);
-            let there =
-                |mut client: ShardClient, request| async move { client.import_in_shard(request).await };
-            route::call(&delays.local, to, request, here, there).await.map(drop)
+            send(&self.0, topic, request).await
         })
+    }
+
+    fn replacement<'a>(
+        &'a self,
+        own: &'a dyn Cut,
+        mirrored: Mirrored<'a>,
+    ) -> CallFuture<'a, Option<Box<dyn Replacement + 'a>>> {
+        Box::pin(async move { Ok(Some(Box::new(MirroredRecords::read(&self.0, own, mirrored).await?) as _)) })
+    }
+
+    fn await_earlier_changes<'a>(&'a self, topics: &'a [TopicCopy]) -> CallFuture<'a, ()> {
+        Box::pin(await_earlier_changes(&self.0, topics))
     }
 
     fn can_conflict(&self) -> bool {
@@ -86,28 +91,64 @@ impl TopicState for DelayedState {
 }
 
 fn encode(Part { target, sequence, batch }: Part) -> Bytes {
-    let topic_id = target.topic_id.0.to_vec().into();
-    let partition = target.partition.get();
-    ImportInShardRequest { shard: 0, topic_id, partition, sequence: sequence.get(), batch }
-        .encode_to_vec()
-        .into()
+    request_for(target, sequence, batch).encode_to_vec().into()
 }
 
-/// The shards of the cut that have the records of these topics.
-fn shards_of(cut: &dyn Cut, topics: &[TopicCopy]) -> BTreeSet<PartitionId> {
-    let count = u32::try_from(cut.shard_count(DELAYED_TOPIC)).unwrap_or(u32::MAX);
+pub(super) fn request_for(target: Target, sequence: Sequence, batch: Bytes) -> ImportInShardRequest {
+    ImportInShardRequest {
+        topic_id: target.topic_id.0.to_vec().into(),
+        partition: target.partition.get(),
+        sequence: sequence.get(),
+        batch,
+        ..ImportInShardRequest::default()
+    }
+}
+
+/// Sends a part to the shard of its partition.
+pub(super) async fn send(
+    delays: &Arc<Delays>,
+    topic: &TopicCopy,
+    request: ImportInShardRequest,
+) -> Result<(), ApiError> {
+    let count = route::create_topic(delays, caller().until()).await?;
+    let shard = shard_of(topic.name.as_str(), request.partition, count);
+    send_to_shard(delays, ImportInShardRequest { shard, ..request }).await
+}
+
+async fn send_to_shard(delays: &Arc<Delays>, mut request: ImportInShardRequest) -> Result<(), ApiError> {
+    let until = caller().until();
+    request.metadata_version = delays.context.metadata.image().version().get();
+    let to = route::to_shard(request.shard, until);
+    let here = |request| delays.import_in_shard(request, until);
+    let there = |mut client: ShardClient, request| async move { client.import_in_shard(request).await };
+    route::call(&delays.local, to, request, here, there).await.map(drop)
+}
+
+/// Waits until the topics' shards have this broker's metadata, and have committed what they have stored before.
+pub(super) async fn await_earlier_changes(
+    delays: &Arc<Delays>,
+    topics: &[TopicCopy],
+) -> Result<(), ApiError> {
+    let shards = shards_of(route::shard_count(delays).unwrap_or(0) as usize, topics);
+    let request = |shard: PartitionId| ImportInShardRequest { shard: shard.get(), ..Default::default() };
+    try_join_all(shards.into_iter().map(|shard| send_to_shard(delays, request(shard)))).await.map(drop)
+}
+
+/// Those of `count` shards that have the records of these topics.
+pub(super) fn shards_of(count: usize, topics: &[TopicCopy]) -> BTreeSet<PartitionId> {
+    let shards = u32::try_from(count).unwrap_or(u32::MAX);
     let mut found = BTreeSet::new();
     for topic in topics {
         // Later partitions share the shards of the first ones.
-        for index in shards(cut, DELAYED_TOPIC).take(topic.ends.len()) {
-            found.insert(PartitionId(shard_of(topic.source_name.as_str(), index.get(), count)));
+        for index in (0..).take(count.min(topic.ends.len())) {
+            found.insert(PartitionId(shard_of(topic.source_name.as_str(), index, shards)));
         }
     }
     found
 }
 
 /// The state of a saved shard, after its open transactions have ended.
-async fn load(cut: &dyn Cut, shard: PartitionId) -> Result<Shard, ApiError> {
+pub(super) async fn load(cut: &dyn Cut, shard: PartitionId) -> Result<Shard, ApiError> {
     let mut state = Shard::default();
     let mut producers = Producers::default();
     let mut reads = cut.read(DELAYED_TOPIC, shard);
@@ -166,7 +207,12 @@ pub async fn import_here(
     request: ImportInShardRequest,
     until: Instant,
 ) -> Result<ImportInShardResponse, ApiError> {
+    delays.local.wait_applied(request.metadata_version, until).await?;
     let shard = delays.shard(request.shard)?;
+    if request.batch.is_empty() {
+        shard.append_no_change().await?;
+        return shard.committed(until).await.map(|_| ImportInShardResponse {});
+    }
     let of_batch = |error| errors::of_batch(&error, "batch");
     let part = BatchRef { header: check_crc(&request.batch).map_err(of_batch)?, bytes: &request.batch };
     let topic_id =
@@ -184,27 +230,28 @@ pub async fn import_here(
 
     let state = shard.state().await?;
     let expected = import.next_sequence(&state);
-    if topic.awaits_restored_offsets() && sequence >= expected {
-        if sequence > expected {
+    let is_due = match &request.mirrored {
+        Some(mirrored) => mirrored::is_due(delays, target, mirrored, sequence == expected)?,
+        None => topic.awaits_restored_offsets() && sequence >= expected,
+    };
+    if is_due {
+        if sequence > expected && request.mirrored.is_none() {
             let message = "the shard has lost earlier delayed records of the restored topic; retry";
             return Err(ApiError::new(ErrorCode::StorageError, message));
         }
-        if state.memory() > MAX_SHARD_MEMORY {
+        let changes = mirrored::Effects::of(&part).map_err(of_batch)?;
+        if changes.adds_records && state.memory() > MAX_SHARD_MEMORY {
             let message = format!(
                 "{} has no room for more delayed records; cancel some",
                 shard.partition.topic_partition()
             );
             return Err(ApiError::new(ErrorCode::DelayLimitReached, message));
         }
-        loop {
-            let end = shard.partition.log().log_end_offset();
-            let batch = import.batch(&part, sequence, end, shard.now()?.earliest).map_err(of_batch)?;
-            match shard.append(batch, AppendOptions { end: Some(end), ..AppendOptions::OWN }) {
-                // The key of each record has its offset, and a transaction marker has taken the first one.
-                Err(error) if error.code == ErrorCode::OffsetConflict => {}
-                appended => break appended.map(drop)?,
-            }
+        if let Some(id) = request.mirrored.as_ref().and_then(|one| one.set_aside_as[..].try_into().ok()) {
+            mirrored::set_aside(&shard, Target { topic_id: TopicId(id), ..target }, &changes.removed).await?;
         }
+        let now = shard.now()?.earliest;
+        shard.append_at_end(|end| import.batch(&part, sequence, end, now).map_err(of_batch))?;
     }
     drop(state);
     shard.committed(until).await.map(|_| ImportInShardResponse {})

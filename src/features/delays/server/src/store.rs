@@ -165,6 +165,7 @@ async fn append(
     if has_marker_after(open_after) {
         return Err(transaction_ended());
     }
+    shard.check_not_read_only(target)?;
     let now = shard.now()?;
     let checked = ids.check(state.message_ids(), target, header.producer_id, now)?;
     let replaced = named.find_replaced(shard, state.waiting(target), &checked.repeats).await?;

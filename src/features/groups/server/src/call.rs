@@ -79,16 +79,19 @@ pub async fn restore(
 ) -> Result<v1::CommitOffsetsResponse, ApiError> {
     let v1::CommitOffsetsRequest { group_id, offsets, .. } = request;
     let mirrored = mirrored.into();
-    let group = Ids::STORED.group(&group_id, "group_id")?;
+    let request = internal::RestoreOffsets { group_id, offsets, mirrored, filter, ..Default::default() };
+    import(groups, caller, request).await
+}
+
+/// Sends saved or mirrored state to the group's coordinator.
+pub async fn import(
+    groups: &Groups,
+    caller: &Caller,
+    request: internal::RestoreOffsets,
+) -> Result<v1::CommitOffsetsResponse, ApiError> {
+    let group = Ids::STORED.group(&request.group_id, "group_id")?;
     let metadata_version = groups.context.metadata.image().version().get();
-    let call = Call::RestoreOffsets(internal::RestoreOffsets {
-        group_id,
-        offsets,
-        metadata_version,
-        is_queue: false,
-        mirrored,
-        filter,
-    });
+    let call = Call::RestoreOffsets(internal::RestoreOffsets { metadata_version, ..request });
     match ask(groups, caller, &group, call).await? {
         (Reply::CommitOffsets(answer), _) => Ok(answer),
         _ => Err(unexpected_reply()),

@@ -22,6 +22,7 @@ mod list;
 mod log_ends;
 mod member;
 mod member_streams;
+mod mirrored;
 mod options;
 mod poll;
 mod reset;

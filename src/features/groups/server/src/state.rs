@@ -1,5 +1,6 @@
 //! Exports and imports the state of consumer groups: their offsets and their filters.
 
+use crate::mirrored::MirroredGroups;
 use crate::{Groups, call};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -11,8 +12,8 @@ use thalweg_group_rules::{Change, CommittedOffset, Group, GroupRecord};
 use thalweg_proto::internal::v1::MirroredOffsets;
 use thalweg_proto::{ApiError, v1};
 use thalweg_state_transfer::{
-    Cut, Import, Mode, OpenTransaction, Parts, StateRecord, TopicCopy, TopicState, caller, decode_part,
-    encode_part, replay, shards,
+    Cut, Import, Mirrored, Mode, OpenTransaction, Parts, Replacement, StateRecord, TopicCopy, TopicState,
+    caller, decode_part, encode_part, replay, shards,
 };
 use thalweg_types::group::GroupId;
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
@@ -26,16 +27,17 @@ const CALLS_PER_PART: usize = 32;
 
 /// Some offsets of a group. A part is a list of these.
 #[derive(Serialize, Deserialize)]
-struct SavedGroup {
-    id: String,
-    filter: String,
-    offsets: Vec<SavedOffset>,
+pub(crate) struct SavedGroup {
+    pub id: String,
+    pub filter: String,
+    /// Empty if the group has a filter, and has not read any topic yet.
+    pub offsets: Vec<SavedOffset>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-struct SavedOffset {
-    topic: TopicId,
-    partition: PartitionId,
+pub(crate) struct SavedOffset {
+    pub topic: TopicId,
+    pub partition: PartitionId,
     offset: Offset,
     leader_epoch: LeaderEpoch,
     metadata: String,
@@ -48,9 +50,16 @@ impl TopicState for Groups {
             for shard in shards(cut, OFFSETS_TOPIC) {
                 let mut saved = Vec::new();
                 for (id, group) in SavedShard::load(cut, shard).await?.groups {
-                    for offsets in offsets_in(&group, &topics).chunks(OFFSETS_PER_CALL) {
-                        let filter = group.filter.clone();
-                        saved.push(SavedGroup { id: id.to_string(), filter, offsets: offsets.to_vec() });
+                    let with = |offsets: &[SavedOffset]| SavedGroup {
+                        id: id.to_string(),
+                        filter: group.filter.clone(),
+                        offsets: offsets.to_vec(),
+                    };
+                    let offsets = offsets_in(&group, &topics);
+                    if !offsets.is_empty() && cut.has_reader(id.as_str())? {
+                        saved.extend(offsets.chunks(OFFSETS_PER_CALL).map(with));
+                    } else if has_only_filter(&group) && cut.has_reader(id.as_str()).unwrap_or(false) {
+                        saved.push(with(&[]));
                     }
                 }
                 for part in saved.chunks(CALLS_PER_PART) {
@@ -69,6 +78,14 @@ impl TopicState for Groups {
             let results: Vec<_> = stream::iter(imports).buffer_unordered(CALLS_PER_PART).collect().await;
             results.into_iter().collect()
         })
+    }
+
+    fn replacement<'a>(
+        &'a self,
+        own: &'a dyn Cut,
+        mirrored: Mirrored<'a>,
+    ) -> CallFuture<'a, Option<Box<dyn Replacement + 'a>>> {
+        Box::pin(async move { Ok(Some(Box::new(MirroredGroups::read(self, own, mirrored).await?) as _)) })
     }
 
     fn closing_records<'a>(
@@ -121,6 +138,10 @@ async fn import_group(groups: &Groups, saved: &SavedGroup, import: Import<'_>) -
     })
 }
 
+pub(crate) fn has_only_filter(group: &Group) -> bool {
+    group.offsets.is_empty() && !group.filter.is_empty()
+}
+
 fn offsets_in(group: &Group, topics: &BTreeMap<&TopicName, &TopicCopy>) -> Vec<SavedOffset> {
     let mut offsets = Vec::new();
     for ((name, partition), committed) in &group.offsets {
@@ -142,14 +163,14 @@ fn offsets_in(group: &Group, topics: &BTreeMap<&TopicName, &TopicCopy>) -> Vec<S
 }
 
 /// The groups in one shard of a cut, after their transactions have ended and their members are gone.
-struct SavedShard {
-    groups: BTreeMap<GroupId, Group>,
+pub(crate) struct SavedShard {
+    pub groups: BTreeMap<GroupId, Group>,
     /// The records that lead from the saved log to this state.
     closing: Vec<GroupRecord>,
 }
 
 impl SavedShard {
-    async fn load(cut: &dyn Cut, shard: PartitionId) -> Result<SavedShard, ApiError> {
+    pub async fn load(cut: &dyn Cut, shard: PartitionId) -> Result<SavedShard, ApiError> {
         let mut groups = BTreeMap::<GroupId, Group>::new();
         let apply = |key: &[u8], value: Option<&[u8]>| {
             let GroupRecord { group, change } = GroupRecord::decode(key, value)?;

@@ -21,6 +21,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+/// The start of the warning about a copy that may have missed tombstones.
+pub const MISSED_DELETIONS: &str = "the copy was behind for longer than delete.retention.ms";
 /// The longest time between two looks at the source's metadata.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// The longest time between two looks at this broker's partitions.
@@ -80,7 +82,8 @@ fn find_led(task: &Task, image: &MetadataImage) -> Vec<Wanted> {
                 continue;
             }
             let led = before.remove(&(topic.id, index)).filter(|led| Arc::ptr_eq(&led.partition, &partition));
-            let led = led.unwrap_or_else(|| Arc::new(Led::new(partition)));
+            let behind_ms = local.context.clock.now().millis_since(origin.caught_up_at);
+            let led = led.unwrap_or_else(|| Arc::new(Led::new(partition, behind_ms)));
             if origin.phase == Phase::Copying {
                 wanted.push(Wanted { topic: Arc::clone(topic), led: Arc::clone(&led) });
             }

@@ -6,6 +6,7 @@
 //!      └──────────────── any other error, or a new connection ────────┘
 //! ```
 
+use super::MISSED_DELETIONS;
 use super::batches::{self, Continuation, LogEnd, Unfit};
 use crate::problem::Problem;
 use crate::status::Led;
@@ -20,7 +21,7 @@ use thalweg_partition::copy;
 use thalweg_types::batch::{BatchHeader, BatchIter};
 use thalweg_types::config::TopicConfig;
 use thalweg_types::planted::{Bug, planted};
-use thalweg_types::{LeaderEpoch, Offset};
+use thalweg_types::{LeaderEpoch, Offset, Timestamp};
 use tokio::time::Instant;
 
 /// The pause after an error.
@@ -229,7 +230,11 @@ impl Slot {
                 copy::expect_message_ids(self.partition(), next.end).await?;
             }
             let bytes: usize = next.pieces.iter().map(|piece| piece.len()).sum();
-            local.partitions.append_copies(self.partition(), self.assigned.own_epoch, next.pieces).await?;
+            let age_ms = self.age_ms(&fetched, local.context.clock.now());
+            local
+                .partitions
+                .append_copies(self.partition(), self.assigned.own_epoch, next.pieces, age_ms)
+                .await?;
             task.status.copied_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
             self.bytes_since_checkpoint += bytes;
             self.served_at = Instant::now();
@@ -262,6 +267,21 @@ impl Slot {
             self.assigned.led.end_problem();
         }
         Ok(())
+    }
+
+    /// The age of fetched records, as their source's retention counts it.
+    fn age_ms(&self, fetched: &FetchedPartition, now: Timestamp) -> i64 {
+        // Compaction and its followers need the times at which this cluster has got the records.
+        if self.assigned.config.cleanup_policy.compact {
+            return 0;
+        }
+        if self.assigned.origin.can_fence {
+            return fetched.age_ms.unwrap_or(0);
+        }
+        // Kafka counts from the latest timestamp, unless the records have none.
+        let timestamps =
+            BatchIter::new(&fetched.batches).map_while(Result::ok).map(|batch| batch.header.max_timestamp);
+        timestamps.max().filter(|latest| *latest > Timestamp(0)).map_or(0, |latest| now.millis_since(latest))
     }
 
     /// Whether a transaction is still open in the complete copy, although the source has ended and deleted it. The
@@ -297,7 +317,6 @@ impl Slot {
     /// Reports that the source may have compacted away a tombstone or a marker that the log needs. The source keeps
     /// them for `delete.retention.ms` after it has removed the records that they are about.
     async fn check_deletions(&self, task: &Task) -> Result<(), CopyFailure> {
-        const MISSED: &str = "the copy was behind for longer than delete.retention.ms";
         let Assigned { led, origin, config, .. } = &self.assigned;
         let complete_at =
             led.progress.lock().complete_at.map_or(origin.caught_up_at, |at| at.max(origin.caught_up_at));
@@ -310,10 +329,11 @@ impl Slot {
         }
         if self.partition().log().first_open_offset().is_some() {
             return Err(CopyFailure::Incompatible(format!(
-                "{MISSED}, and may have missed the outcome of a transaction"
+                "{MISSED_DELETIONS}, and may have missed the outcome of a transaction"
             )));
         }
-        let warning = format!("{MISSED}, and may still have keys that the source has deleted; copy it again");
+        let warning =
+            format!("{MISSED_DELETIONS}, and may still have keys that the source has deleted; copy it again");
         if !origin.warnings.contains(&warning) {
             self.change(task, TopicChange::Warn(warning)).await?;
         }

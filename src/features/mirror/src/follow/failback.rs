@@ -63,6 +63,8 @@ pub async fn adopt(
                 own_groups::rewind_to_fork(link, own, &points).await?;
             }
             let origin = topics::origin(link, source);
+            let has_all_state =
+                own.config.replaced_by.as_ref().is_some_and(|successor| successor.has_all_state);
             TopicChange::Adopt(TopicMirror {
                 can_fence: true,
                 caught_up_at: own
@@ -70,7 +72,7 @@ pub async fn adopt(
                     .replaced_by
                     .as_ref()
                     .map_or(origin.since, |successor| successor.since),
-                fork: Some(Fork { set_aside_as: TopicId(rand::random()), points }),
+                fork: Some(Fork { set_aside_as: TopicId(rand::random()), points, has_all_state }),
                 ..origin
             })
         }

@@ -116,7 +116,7 @@ pub struct Committer {
 }
 
 impl Committer {
-    /// Commits the offsets in the topics of `ends`. Returns the number of groups that have such offsets now.
+    /// Commits the offsets in the topics of `ends`.
     pub async fn commit(
         &mut self,
         link: Link<'_>,
@@ -124,7 +124,7 @@ impl Committer {
         ends: &LogEnds,
         stage: MirroredOffsets,
         output: OutputPresent,
-    ) -> (usize, Findings) {
+    ) -> Findings {
         let mut before = std::mem::take(&mut self.sent);
         let mut changed = Vec::new();
         let mut imports = Vec::new();
@@ -157,7 +157,7 @@ impl Committer {
                 Err(error) => findings.problems.push(Problem::from(error).about(group.subject())),
             }
         }
-        (self.sent.len(), findings)
+        findings
     }
 }
 

@@ -7,6 +7,7 @@ mod own_groups;
 pub mod promoted;
 pub mod rules;
 pub mod schemas;
+pub mod state;
 pub mod topics;
 
 use crate::Mirrors;
@@ -26,6 +27,7 @@ use thalweg_metadata::mirror::{MirrorChange, MirrorSpec, SOURCE_BROKERS_LEVEL};
 use thalweg_offset_import::{LogEnds, OutputPresent};
 use thalweg_proto::internal::v1::MirroredOffsets;
 use thalweg_types::planted::{Bug, planted};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 /// The shortest pause between two rounds.
@@ -75,8 +77,10 @@ pub async fn run(task: &Task) {
         status.following.lock().get_or_insert_with(Following::new);
         let source = SourceCluster::of_mirror(mirrors, name, spec);
         let link = Link { mirrors, name, spec, source: &source };
+        let (reached, awaited) = watch::channel(None);
         tokio::join!(
-            follow_topics_and_groups(task, link, cluster_task),
+            follow_topics_and_groups(task, link, cluster_task, reached),
+            state::follow(task, link, awaited),
             follow_the_rest(task, link),
             follow_brokers(link)
         );
@@ -107,6 +111,8 @@ struct PendingOffsets {
     read_at: Option<Instant>,
     groups: Vec<SourceGroup>,
     ends: LogEnds,
+    /// A time before the list of topics and their ends were read.
+    ends_read_at: Instant,
 }
 
 /// The state between two rounds of [`follow_topics_and_groups`].
@@ -115,11 +121,17 @@ struct Rounds {
     pending: Option<PendingOffsets>,
     committer: Committer,
     catch_ups: CatchUps,
+    reached: watch::Sender<state::Reached>,
 }
 
 /// Never ends.
-async fn follow_topics_and_groups(task: &Task, link: Link<'_>, cluster_task: &ClusterTask<'_>) {
-    let mut rounds = Rounds::default();
+async fn follow_topics_and_groups(
+    task: &Task,
+    link: Link<'_>,
+    cluster_task: &ClusterTask<'_>,
+    reached: watch::Sender<state::Reached>,
+) {
+    let mut rounds = Rounds { reached, ..Rounds::default() };
     loop {
         let begun = Instant::now();
         if link.is_active() {
@@ -148,7 +160,12 @@ impl Rounds {
         let mut read_at = Some(Instant::now());
         let groups = if self.pending.is_none() {
             let brokers = link.source.view(Some(&[])).await?;
-            let (groups, findings) = groups::read(link, &brokers, false).await;
+            let carries_state = state::is_carried(link, &brokers.address).await?;
+            if let Some(following) = &mut *task.status.following.lock() {
+                following.carries_state = carries_state;
+            }
+            let (mut groups, findings) = groups::read(link, &brokers, false).await;
+            groups.retain(|group| !(carries_state && group.listed.is_queue));
             if !findings.problems.is_empty() {
                 read_at = None;
             }
@@ -157,6 +174,7 @@ impl Rounds {
         } else {
             None
         };
+        let ends_read_at = Instant::now();
         let view = topics::view_all(link).await?;
         let mut findings = topics::discover(link, &view).await;
         if findings.problems.iter().any(|problem| problem.is_permanent) {
@@ -169,7 +187,7 @@ impl Rounds {
 
         self.pending.take_if(|pending| !ends.has_topics_of(&pending.ends));
         if is_complete && let Some(groups) = groups {
-            self.pending = Some(PendingOffsets { read_at, groups, ends });
+            self.pending = Some(PendingOffsets { read_at, groups, ends, ends_read_at });
         }
         Ok(findings)
     }
@@ -181,8 +199,9 @@ impl Rounds {
             None if planted(Bug::MirrorOffsetsAhead) => OutputPresent::CHECKED_BY_CALLER,
             None => return,
         };
+        self.reached.send_replace(Some((pending.ends_read_at, pending.ends.clone())));
         let stage = MirroredOffsets::Running;
-        let (_, findings) = self.committer.commit(link, &pending.groups, &pending.ends, stage, output).await;
+        let findings = self.committer.commit(link, &pending.groups, &pending.ends, stage, output).await;
         if let Some(following) = &mut *task.status.following.lock()
             && findings.problems.is_empty()
         {
@@ -250,10 +269,6 @@ pub async fn copy_the_rest(link: Link<'_>, view: &View, schemas: &mut schemas::R
         findings
             .extend(schemas.copy(link, view).await.unwrap_or_else(|problem| problem.about("schemas").into()));
     }
-    if link.spec.copies_rules {
-        findings.extend(
-            rules::copy(link, view).await.unwrap_or_else(|problem| problem.about("access rules").into()),
-        );
-    }
+    findings.extend(rules::copy(link, view).await.unwrap_or_else(Findings::from));
     findings
 }

@@ -193,7 +193,12 @@ pub async fn fence(
                 fail(topic.name.as_str(), Problem::permanent(message));
             }
             Ok(_) => {
-                let successor = Successor { cluster: cluster.clone(), topic: topic.id, since: since(topic) };
+                let successor = Successor {
+                    cluster: cluster.clone(),
+                    topic: topic.id,
+                    since: since(topic),
+                    has_all_state: false,
+                };
                 values.push((topic.name.as_str(), successor.to_string()));
             }
         }
@@ -222,6 +227,22 @@ pub async fn fence(
         }
     }
     Ok(Fenced { view: link.source.view_at(&view.address, Some(&names)).await?, failures })
+}
+
+/// Notes in the fences that these promoted topics have got all state. A failback then need not keep what they no longer have.
+pub async fn confirm_state(link: Link<'_>, view: &View, topics: &[Arc<TopicImage>]) -> Result<(), Problem> {
+    let names = Vec::from_iter(topics.iter().map(|topic| topic.name.as_str()));
+    let mut values = Vec::new();
+    for (topic, successor) in topics.iter().zip(read_successors(link, view, &names).await) {
+        if let Some(successor) = successor?.filter(|known| known.topic == topic.id) {
+            values.push((topic.name.as_str(), Successor { has_all_state: true, ..successor }.to_string()));
+        }
+    }
+    for some in values.chunks(FENCES_PER_REQUEST) {
+        let response = link.source.call(&view.address, &wire::set_configs(REPLACED_BY, some, false)).await?;
+        response.into_values().collect::<Result<(), Code>>()?;
+    }
+    Ok(())
 }
 
 /// What has replaced each of these topics at the source.

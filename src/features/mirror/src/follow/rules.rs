@@ -1,25 +1,63 @@
 //! Follows the source's access rules.
 
-use super::Link;
+use super::{Link, state};
 use crate::CHANGE_TIME;
 use crate::problem::{Findings, Problem};
 use crate::source::View;
-use crate::spec::wants_topic;
+use crate::spec::{selects_all_topics, wants_topic};
 use std::collections::{BTreeMap, BTreeSet};
-use thalweg_kafka::source::{self as wire, Code};
+use thalweg_kafka::source::{self as wire, Acl, Code};
 use thalweg_metadata::mirror::{Mirror, MirrorChange, MirrorSpec};
 use thalweg_types::access::{
-    AccessChange, AccessRule, MAX_ACCESS_CHANGES, Operation, PatternType, Resource, ResourceType,
+    AccessChange, AccessRule, MAX_ACCESS_CHANGES, MAX_RULES, Operation, PatternType, Resource, ResourceType,
 };
 use thalweg_types::internal_topics::is_reserved;
 use tokio::time::Instant;
 
-/// Adds the source's rules, and removes those that the mirror has added and the source no longer has.
+/// Adds the source's rules, and removes those that the mirror has added and the source no longer has. A mirror that does
+/// not copy rules still copies those of a Thalweg source that deny.
 pub async fn copy(link: Link<'_>, view: &View) -> Result<Findings, Problem> {
-    let acls = match link.source.call(&view.address, &wire::describe_acls()).await? {
-        Err(Code::SECURITY_DISABLED) => return Err(Problem::permanent("the source has no access control")),
-        acls => acls?,
+    let copied = async {
+        match read(link, view).await? {
+            Some(acls) => apply(link, view, acls).await,
+            None => Ok(Findings::default()),
+        }
     };
+    copied.await.map_err(|problem| problem.about("access rules"))
+}
+
+/// The rules of the source. `None` if the mirror follows none.
+async fn read(link: Link<'_>, view: &View) -> Result<Option<Vec<Acl>>, Problem> {
+    if state::is_carried(link, &view.address).await? {
+        let (mut rules, members) = link.source.export_rules(&view.address, !link.spec.copies_rules).await?;
+        // A membership would also grant what this cluster allows to the role.
+        let mut of_members = Vec::new();
+        for rule in rules.iter().filter(|rule| rule.deny && rule.principal.role_name().is_some()) {
+            let of_role = members.iter().filter(|member| member.role == rule.principal);
+            of_members.extend(
+                of_role.map(|member| AccessRule { principal: member.principal.clone(), ..rule.clone() }),
+            );
+            if of_members.len() > MAX_RULES {
+                return Err(Problem::permanent(
+                    "the rules that deny something to roles have too many members",
+                ));
+            }
+        }
+        rules.append(&mut of_members);
+        return Ok(Some(
+            rules.into_iter().map(|rule| Acl { is_denial: rule.deny, rule: Ok(rule) }).collect(),
+        ));
+    }
+    if !link.spec.copies_rules {
+        return Ok(None);
+    }
+    match link.source.call(&view.address, &wire::describe_acls()).await? {
+        Err(Code::SECURITY_DISABLED) => Err(Problem::permanent("the source has no access control")),
+        acls => Ok(Some(acls?)),
+    }
+}
+
+async fn apply(link: Link<'_>, view: &View, acls: Vec<Acl>) -> Result<Findings, Problem> {
     let mut findings = Findings::default();
     let mut wanted = BTreeSet::new();
     let mut of_source = Vec::new();
@@ -29,6 +67,10 @@ pub async fn copy(link: Link<'_>, view: &View) -> Result<Findings, Problem> {
         Vec::from_iter(image.topics().map(|topic| topic.name.as_str()).filter(|name| !copied.contains(name)));
     for acl in acls {
         match acl.rule {
+            Ok(rule) if !link.spec.copies_rules => {
+                wanted.extend(denials_for_data(&rule, link.spec, &copied, &own));
+                of_source.push(rule);
+            }
             Ok(rule) => {
                 let limited = limited(&rule, link.spec, &copied, &own);
                 if limited.is_empty() && rule.resource_type == ResourceType::Cluster {
@@ -53,11 +95,14 @@ pub async fn copy(link: Link<'_>, view: &View) -> Result<Findings, Problem> {
         wanted.retain(|rule| rule.deny);
     }
     let Some(mirror) = image.mirrors().get(link.name) else { return Ok(findings) };
-    if link.spec.is_failback && findings.problems.is_empty() {
+    if link.spec.is_failback && link.spec.copies_rules && findings.problems.is_empty() {
         remove_revoked(link, &of_source, &copied, &own).await?;
     }
     let added = wanted.iter().filter(|rule| !image.access().rules().contains(rule)).map(|rule| (true, rule));
-    let removed = mirror.rules.difference(&wanted).map(|rule| (false, rule));
+    // The rules from a time with `--acls` stay, and so do the denials that limit them.
+    let denials = BTreeSet::from_iter(of_source.iter().filter(|rule| rule.deny));
+    let is_followed = |rule: &&AccessRule| link.spec.copies_rules || (rule.deny && !denials.contains(rule));
+    let removed = mirror.rules.difference(&wanted).filter(is_followed).map(|rule| (false, rule));
     // Changes that take rights away come first.
     let mut changes = Vec::from_iter(added.chain(removed));
     // A promoted topic keeps a permission that it has had through a wider rule.
@@ -79,6 +124,32 @@ pub async fn copy(link: Link<'_>, view: &View) -> Result<Findings, Problem> {
             .await?;
     }
     Ok(findings)
+}
+
+/// The rules that stand for a denial of the source in a mirror that copies no other rules. They protect what is copied,
+/// and take nothing from the users of this cluster's `own` topics.
+fn denials_for_data(
+    rule: &AccessRule,
+    spec: &MirrorSpec,
+    copied: &BTreeSet<&str>,
+    own: &[&str],
+) -> Vec<AccessRule> {
+    let selects = |topic: &&str| rule.selects(Resource::topic(topic)) && !is_reserved(topic);
+    let is_kept = match rule.resource_type {
+        ResourceType::Topic if own.iter().any(selects) => {
+            let for_topic = |topic: &str| AccessRule {
+                pattern_type: PatternType::Literal,
+                name: topic.to_owned(),
+                ..rule.clone()
+            };
+            return copied.iter().copied().filter(selects).map(for_topic).collect();
+        }
+        ResourceType::Topic => selects_all_topics(spec) || copied.iter().any(selects),
+        ResourceType::Subject => spec.copies_schemas,
+        ResourceType::Group => selects_all_topics(spec),
+        ResourceType::TransactionalId | ResourceType::Cluster => false,
+    };
+    Vec::from_iter(is_kept.then(|| rule.clone()))
 }
 
 /// Whether a rule belongs to a topic that this cluster owns now.
@@ -148,7 +219,7 @@ fn copied_topics<'a>(link: Link<'_>, view: &'a View) -> BTreeSet<&'a str> {
 /// The rules that stand for a rule of the source. A mirror of some topics allows nothing on other ones, such
 /// as this cluster's `own`.
 fn limited(rule: &AccessRule, spec: &MirrorSpec, copied: &BTreeSet<&str>, own: &[&str]) -> Vec<AccessRule> {
-    let selects_all = spec.topics.is_empty() || spec.topics.iter().any(|pattern| pattern == "*");
+    let selects_all = selects_all_topics(spec);
     match rule.resource_type {
         ResourceType::Cluster if !rule.deny && !selects_all => return Vec::new(),
         ResourceType::Topic if !rule.deny && !(selects_all && spec.excluded_topics.is_empty()) => {}

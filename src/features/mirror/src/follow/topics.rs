@@ -1,6 +1,6 @@
 //! Follows the source's topics: new ones, new partitions, and settings.
 
-use super::{Link, failback};
+use super::{Link, failback, rules, state};
 use crate::copy::epoch_above;
 use crate::problem::{Findings, Problem};
 use crate::source::View;
@@ -95,13 +95,23 @@ pub async fn discover(link: Link<'_>, view: &View) -> Findings {
             }
         }
     }
-    findings.extend(create(link, view, &new).await);
+    if !new.is_empty() && findings.ok(protect(link, view).await).is_some() {
+        findings.extend(create(link, view, &new).await);
+    }
     for (own, source) in replaced {
         findings
             .ok(failback::adopt(link, view, own, source).await.map_err(|problem| problem.about(&own.name)));
     }
     findings.ok(extend(link, view, &grown).await);
     findings
+}
+
+/// Copies the rules of a Thalweg source before new topics, so that nobody reads these before the denials arrive.
+async fn protect(link: Link<'_>, view: &View) -> Result<(), Problem> {
+    if state::is_carried(link, &view.address).await? {
+        rules::copy(link, view).await?;
+    }
+    Ok(())
 }
 
 async fn extend(

@@ -103,7 +103,7 @@ async fn abort_open(
     if markers.is_empty() {
         return Ok(());
     }
-    mirrors.local.partitions.append_copies(partition, epoch, markers).await
+    mirrors.local.partitions.append_copies(partition, epoch, markers, 0).await
 }
 
 /// The transactions that the markers from `from` to `end` have aborted. They are read from the log, because an

@@ -6,6 +6,7 @@ mod planned;
 pub use close::close_here;
 
 use crate::follow::Link;
+use crate::follow::promoted::can_fence;
 use crate::problem::{Problem, shortened};
 use crate::source::SourceCluster;
 use crate::{Mirrors, describe, find, own_caller, peer};
@@ -23,6 +24,13 @@ use tokio::time::{Instant, sleep};
 const WAIT_TIME: Duration = Duration::from_secs(5);
 /// The time between two looks at such a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// What a forced promotion says about the state that is as old as the group offsets.
+const LOST_STATE: [&str; 2] = [
+    "queues are as old as the group offsets; later jobs run again, and later changes of settings and filters are lost",
+    "delayed records are as old as the group offsets; later ones are still at the source, and those that it has \
+     delivered or cancelled since are delivered here",
+];
 
 /// The closed partitions of each topic, by index.
 type Closed = BTreeMap<TopicId, Vec<ClosedMirrorPartition>>;
@@ -90,7 +98,6 @@ pub async fn promote(
         }
         response.topics.push(described);
     }
-    response.notes.push(what_stays_behind(link, &image));
     Ok(v1::PromoteMirrorResponse { notes: shortened(response.notes), ..response })
 }
 
@@ -127,18 +134,25 @@ fn check_not_replaced(image: &MetadataImage, name: &str, selection: &Selection<'
     })
 }
 
-fn what_stays_behind(link: Link<'_>, image: &MetadataImage) -> String {
-    let mut parts = vec!["users", "quotas", "the settings of queues"];
+/// The note about what the operator must create in this cluster.
+fn what_stays_behind(link: Link<'_>, carries_state: bool, is_from_thalweg: bool) -> String {
+    let mut parts = vec!["users", "quotas"];
+    if is_from_thalweg {
+        parts.push("the members of roles");
+    }
     if !link.spec.copies_rules {
-        parts.push("access rules");
+        parts.push(if carries_state { "access rules that allow" } else { "access rules" });
     }
     if !link.spec.copies_schemas {
         parts.push("schemas");
     }
-    if image.topics_of_mirror(link.name).any(|(_, origin)| origin.can_fence) {
+    if !carries_state {
+        parts.push("the settings of queues");
+    }
+    if !carries_state && is_from_thalweg {
         parts.extend([
-            "roles",
             "access rules for subjects",
+            "filters",
             "waiting delayed records",
             "the lists of dead jobs",
         ]);
@@ -160,6 +174,15 @@ async fn forced(
         }
         None => "the age of the group offsets is not known; groups read later records again".to_owned(),
     });
+    let is_from_thalweg = selection.unpromoted(link).iter().any(|topic| can_fence(topic));
+    if is_from_thalweg {
+        response.notes.extend(LOST_STATE.map(str::to_owned));
+    }
+    response.notes.push(what_stays_behind(
+        link,
+        is_from_thalweg && link.mirrors.carries_state(),
+        is_from_thalweg,
+    ));
     response.notes.extend(before.notes.iter().cloned());
     // After the promotion, the mirror no longer reports what it has not copied.
     let of_topics = before.topics.iter().filter(|topic| selection.has_name(&topic.name));
@@ -227,7 +250,7 @@ async fn finish(link: Link<'_>, closed: Closed, at: Timestamp, has_fenced: bool)
                 producer_id: ProducerId(one.producer_id),
                 first_offset: Offset(one.first_offset),
             });
-        let can_fence = image.topic_by_id(id).is_some_and(|topic| crate::follow::promoted::can_fence(topic));
+        let can_fence = image.topic_by_id(id).is_some_and(|topic| can_fence(topic));
         let promotion = Promotion {
             at,
             ends: partitions.iter().map(|partition| Offset(partition.end)).collect(),

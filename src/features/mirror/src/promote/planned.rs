@@ -2,15 +2,16 @@
 //!
 //! ```text
 //!   catch up ─► fence the source, or see that it is quiet ─► wait for its transactions and its last records
-//!            ─► stop the copy ─► compare the logs ─► copy the last schemas, commit the final offsets
+//!            ─► stop the copy ─► compare the logs ─► copy the last schemas and state, commit the final offsets
 //!            ─► see that the source has not moved ─► let clients write
 //! ```
 
-use super::{Closed, POLL_INTERVAL, Selection, WAIT_TIME, change_all, close, finish};
+use super::{Closed, POLL_INTERVAL, Selection, WAIT_TIME, change_all, close, finish, what_stays_behind};
+use crate::copy::MISSED_DELETIONS;
 use crate::count;
 use crate::follow::groups::{self, Committer, SourceGroup};
-use crate::follow::promoted::{Fenced, can_fence, fence};
-use crate::follow::{self, Link, ends, schemas, topics};
+use crate::follow::promoted::{Fenced, can_fence, confirm_state, fence};
+use crate::follow::{self, Link, ends, rules, schemas, state, topics};
 use crate::problem::Problem;
 use crate::source::{View, positions};
 use std::sync::Arc;
@@ -81,6 +82,14 @@ pub(super) async fn promote(
     let (groups, findings) = groups::read(link, &view, false).await;
     findings.into_notes()?;
     let view = fence_all(link, view, &fenceable, true).await?;
+    let carries_state = state::is_carried(link, &view.address).await?;
+    let has_all_topics = selection.is_all();
+    if carries_state {
+        state::Round { link, address: &view.address, topics: &topics, is_final: false, has_all_topics }
+            .check()
+            .await?;
+    }
+    response.notes.push(what_stays_behind(link, carries_state, !fenceable.is_empty()));
     if is_dry_run {
         let stable = read_ends(link, &view, &topics, Bound::StableEnd).await?;
         let open = stable.first_below(&first_ends);
@@ -88,7 +97,9 @@ pub(super) async fn promote(
             open.map(|name| format!("a transaction is open in topic {name}; a promotion waits for it")),
         );
         response.notes.extend(still_running(&groups, &first_ends));
-        response.notes.extend(inexact_queues(&groups, &first_ends));
+        if !carries_state {
+            response.notes.extend(inexact_queues(&groups, &first_ends));
+        }
         response.group_count = count(groups.iter().filter(|group| reads_any(group, &first_ends)).count());
         return Ok(());
     }
@@ -98,11 +109,18 @@ pub(super) async fn promote(
     let ends = wait_for_transactions(link, &view, &topics).await?;
     wait_for_copy(link, &ends).await?;
     change_all(link, &topics, TopicChange::Stop { is_forced: false }).await?;
-    let completed = complete(link, &view, &selection.unpromoted(link), &ends, &mut schemas, response).await;
+    let stopped = selection.unpromoted(link);
+    let round =
+        state::Round { link, address: &view.address, topics: &stopped, is_final: true, has_all_topics };
+    let round = carries_state.then_some(round);
+    let completed = complete(link, &view, &stopped, &ends, (&mut schemas, round), response).await;
     let completed = async { finish(link, completed?, at, true).await }.await;
     if completed.is_err() {
         // If this fails too, the topics stay read-only, and the next call resumes them.
         let _ = change_all(link, &topics, TopicChange::Resume).await;
+    } else if carries_state && let Err(problem) = confirm_state(link, &view, &stopped).await {
+        let note = "a failback will keep the source's delayed records as undeliverable ones";
+        response.notes.push(problem.about(note).message);
     }
     completed
 }
@@ -118,6 +136,14 @@ fn check_states(link: Link<'_>, topics: &[Arc<TopicImage>]) -> Result<(), Proble
             }
             Some(Phase::Promoting { is_forced: true, .. }) => {
                 "a forced failover has begun; use --force".to_owned()
+            }
+            _ if topic.mirror.as_ref().is_some_and(|origin| {
+                origin.warnings.iter().any(|one| one.starts_with(MISSED_DELETIONS))
+            }) =>
+            {
+                format!(
+                    "{MISSED_DELETIONS}, and may still have keys that the source has deleted; copy it again, or use --force"
+                )
             }
             _ => continue,
         };
@@ -211,7 +237,7 @@ async fn complete(
     view: &View,
     topics: &[Arc<TopicImage>],
     ends: &LogEnds,
-    schemas: &mut schemas::Reader,
+    (schemas, round): (&mut schemas::Reader, Option<state::Round<'_>>),
     response: &mut v1::PromoteMirrorResponse,
 ) -> Result<Closed, Problem> {
     let (closed, result) = close(link, topics, false).await;
@@ -223,13 +249,18 @@ async fn complete(
     let (groups, findings) = groups::read(link, view, true).await;
     response.notes.extend(findings.into_notes()?);
     // The source takes no more writes, and the copy has reached its ends.
+    let mut committed = groups.clone();
+    if let Some(round) = round {
+        response.notes.extend(round.copy(|_| async { ends.clone() }).await?.into_notes()?);
+        rules::copy(link, view).await?.into_notes()?;
+        committed.retain(|group| !group.listed.is_queue);
+    }
     let output = OutputPresent::CHECKED_BY_CALLER;
-    let (group_count, findings) =
-        Committer::default().commit(link, &groups, ends, MirroredOffsets::Final, output).await;
+    let findings = Committer::default().commit(link, &committed, ends, MirroredOffsets::Final, output).await;
     response.notes.extend(findings.into_notes()?);
     response.notes.extend(still_running(&groups, ends));
-    response.notes.extend(inexact_queues(&groups, ends));
-    response.group_count = count(group_count);
+    response.notes.extend(inexact_queues(&committed, ends));
+    response.group_count = count(groups.iter().filter(|group| reads_any(group, ends)).count());
 
     // New metadata, because a topic may have got partitions.
     let names = Vec::from_iter(topics.iter().map(|topic| topic.name.as_str()).chain([OFFSETS_TOPIC]));

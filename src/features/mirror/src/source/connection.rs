@@ -78,6 +78,12 @@ impl Connection {
         self.used_at.elapsed() < MAX_IDLE
     }
 
+    /// Ends Kafka's protocol on this connection, and returns it for gRPC.
+    pub async fn into_grpc(mut self) -> Result<BoxedIo, Problem> {
+        self.call(&wire::begin_grpc()).await?;
+        Ok(self.stream)
+    }
+
     /// Sends a request, and waits for its response.
     pub async fn call<T>(&mut self, request: &Request<T>) -> Result<T, Problem> {
         let Some(request) = self.versions.as_ref().map_or(Some(request), |versions| versions.served(request))

@@ -1,6 +1,7 @@
 //! [`SourceCluster`]: the cluster that a mirror copies.
 
 mod connection;
+mod grpc;
 mod login;
 
 pub use connection::Connection;
@@ -34,6 +35,8 @@ pub struct SourceCluster {
     addresses: Mutex<Vec<String>>,
     /// At most one unused connection for each address.
     idle: Mutex<BTreeMap<String, Connection>>,
+    /// The connection that speaks gRPC, until a call on it fails.
+    grpc: Mutex<Option<grpc::Client>>,
 }
 
 /// The metadata of a source, and the broker that has told it.
@@ -91,6 +94,7 @@ impl SourceCluster {
             mirror: None,
             addresses: Mutex::new(spec.access.bootstrap.clone()),
             idle: Mutex::default(),
+            grpc: Mutex::default(),
         }
     }
 

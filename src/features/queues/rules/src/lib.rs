@@ -19,6 +19,7 @@ mod dead;
 mod jitter;
 mod locks;
 mod marks;
+mod mirrored;
 mod orders;
 mod outcomes;
 mod pages;
@@ -37,13 +38,15 @@ pub use copies::JobCopy;
 pub use dead::{Fate, Place, letter_checksum};
 pub use locks::{Grant, LockRequest, LockedRange};
 pub use marks::MarkKey;
+pub use mirrored::{MirrorEra, MirroredPart};
 pub use orders::{CopyOrder, Order, Planning, ScanFrom, ScanOrder, ScanResult, Scanned};
 pub use outcomes::{Outcome, Owner, Settled};
 pub use partition::{DeadRange, Event, PartitionSummary};
 pub use runs::RecordCounts;
 pub use state::{Queue, Time};
 pub use stored::{
-    Cursor, FilterOffsets, Page, Pass, QueueChange, QueueRecord, QueueValue, TopicOrigin, Totals,
+    Cursor, FilterOffsets, MirroredCursor, Page, Pass, QueueChange, QueueRecord, QueueValue, TopicOrigin,
+    Totals,
 };
 pub use tenants::TenantSummary;
 pub use transfer::{ImportedTopic, QueueImport, SavedQueue};

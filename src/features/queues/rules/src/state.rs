@@ -179,6 +179,7 @@ impl Queue {
         caller: Option<&Reader>,
     ) -> Result<QueueValue, Refusal> {
         let mut value = self.value.clone();
+        value.forget_mirrored_hash();
         for name in unset {
             value.overrides.remove(Key::find(name)?.name);
         }
@@ -415,6 +416,7 @@ impl Queue {
 
     /// Lets a partition start again at an offset. The dead records before it stay dead.
     pub fn reset(&mut self, at: TopicIdPartition, offset: i64, now: Time) {
+        self.is_value_changed |= self.value.forget_mirrored_hash();
         self.change(at, now, |partition, step| partition.reset(offset, step));
     }
 

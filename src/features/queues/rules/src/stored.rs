@@ -87,6 +87,10 @@ pub struct QueueValue {
     /// The partitions in which it has lost its state, and is getting the saved one.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub recovering: BTreeSet<(TopicId, PartitionId)>,
+    /// The name of the mirror that has last given it state, and a hash of that state. The hash is 0 if the queue may
+    /// differ from it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mirrored: Option<(String, u64)>,
 }
 
 /// A topic from which another one was restored.
@@ -120,6 +124,18 @@ pub struct Cursor {
     /// The present pass.
     #[serde(default)]
     pub pass: Pass,
+    /// Set if a mirror has copied it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mirrored: Option<MirroredCursor>,
+}
+
+/// Tells the work at a mirror's source from that in this cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MirroredCursor {
+    /// When the copy of the topic began.
+    pub since: Timestamp,
+    /// The accepted and the dead records at the source.
+    pub finished: i64,
 }
 
 /// One run of a queue through a partition, from its start or from a reset on.

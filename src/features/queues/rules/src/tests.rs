@@ -4,6 +4,7 @@ mod batches;
 mod copies;
 mod dead_letters;
 mod held_retention;
+mod mirrored;
 mod model;
 mod outcomes;
 mod random;

@@ -21,10 +21,10 @@ const MAX_ORIGINS: usize = 8;
 /// The records that a saved log has of one queue.
 #[derive(Debug, Default)]
 pub struct SavedQueue {
-    value: Option<QueueValue>,
-    cursors: BTreeMap<TopicIdPartition, Cursor>,
-    pages: BTreeMap<(TopicIdPartition, u32), Page>,
-    marks: BTreeMap<MarkKey, u128>,
+    pub(super) value: Option<QueueValue>,
+    pub(super) cursors: BTreeMap<TopicIdPartition, Cursor>,
+    pub(super) pages: BTreeMap<(TopicIdPartition, u32), Page>,
+    pub(super) marks: BTreeMap<MarkKey, u128>,
 }
 
 /// A topic that gets the saved state of another one.
@@ -45,8 +45,8 @@ pub struct ImportedTopic {
 /// One part of a [`SavedQueue`], and the topics that get it.
 #[derive(Debug)]
 pub struct QueueImport {
-    saved: SavedQueue,
-    topics: BTreeMap<TopicId, ImportedTopic>,
+    pub(super) saved: SavedQueue,
+    pub(super) topics: BTreeMap<TopicId, ImportedTopic>,
     /// Whether the output of its finished jobs may be missing. It then only tells where the queue begins, in the
     /// partitions that have no state yet.
     is_ahead: bool,
@@ -161,7 +161,7 @@ impl QueueImport {
     }
 
     /// The offset below which the saved state of a partition holds.
-    fn end_of(&self, source: TopicIdPartition) -> Option<i64> {
+    pub(super) fn end_of(&self, source: TopicIdPartition) -> Option<i64> {
         let end = self.topics.get(&source.topic)?.end_of(source)?;
         if !self.is_ahead {
             return Some(end);
@@ -170,7 +170,7 @@ impl QueueImport {
     }
 
     /// The restored partitions that get a cursor, each with the saved partition and that cursor.
-    fn partitions(&self) -> impl Iterator<Item = (TopicIdPartition, TopicIdPartition, Cursor)> {
+    pub(super) fn partitions(&self) -> impl Iterator<Item = (TopicIdPartition, TopicIdPartition, Cursor)> {
         self.saved.cursors.iter().filter_map(|(source, saved)| {
             let topic = self.topics.get(&source.topic)?;
             let end = self.end_of(*source)?;
@@ -188,6 +188,8 @@ impl QueueImport {
     fn origins_of(&self, topic: &ImportedTopic) -> Vec<TopicOrigin> {
         let saved = self.saved.value.iter().flat_map(|value| &value.origins);
         let mut origins = Vec::from_iter(saved.filter(|origin| origin.topic == topic.source_id).cloned());
+        // A mirror can go back and forth between two topics.
+        origins.retain(|origin| origin.earlier != topic.id);
         origins.push(TopicOrigin { topic: topic.id, earlier: topic.source_id, ends: topic.ends.clone() });
         for origin in &mut origins {
             origin.topic = topic.id;
@@ -210,14 +212,25 @@ impl Queue {
         is_new: bool,
         room: usize,
     ) -> Result<QueueValue, Refusal> {
+        let mut value = self.value_with(import, is_new || self.takes_saved_settings(import), room)?;
+        if self.settings.is_paused {
+            value.overrides.insert(PAUSED.to_owned(), true.to_string());
+        }
+        Ok(value)
+    }
+
+    /// The queue's value with the topics of an import, and perhaps with its settings.
+    pub(super) fn value_with(
+        &self,
+        import: &QueueImport,
+        takes_settings: bool,
+        room: usize,
+    ) -> Result<QueueValue, Refusal> {
         let mut value = self.value.clone();
         let Some(saved) = &import.saved.value else { return Ok(value) };
-        if is_new || self.takes_saved_settings(import) {
+        if takes_settings {
             let QueueValue { topics, origins, recovering, .. } = value;
-            value = QueueValue { topics, origins, recovering, ..saved.clone() };
-            if self.settings.is_paused {
-                value.overrides.insert(PAUSED.to_owned(), true.to_string());
-            }
+            value = QueueValue { topics, origins, recovering, mirrored: None, ..saved.clone() };
         }
         for topic in import.read_topics() {
             let first_seen = saved.topics.get(&topic.name).copied().flatten();

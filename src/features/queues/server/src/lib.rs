@@ -24,6 +24,7 @@ mod deliver;
 mod findings;
 mod letter;
 mod locked;
+mod mirrored;
 mod read;
 mod readers;
 mod redrive;

@@ -1,5 +1,6 @@
 //! Exports and imports the state of queues: their settings, their progress and their dead jobs.
 
+use crate::mirrored::MirroredQueues;
 use crate::{Queues, readers};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -10,11 +11,12 @@ use thalweg_proto::internal::v1::{ImportQueue, ImportedTopic, SavedQueueRecord};
 use thalweg_proto::v1::GroupKind;
 use thalweg_queue_rules::{QueueChange, QueueRecord, SavedQueue};
 use thalweg_state_transfer::{
-    Cut, Import, Mode, Parts, TopicCopy, TopicOfRecord, TopicState, caller, malformed_part, replay, shards,
+    Cut, Import, Mirrored, Mode, Parts, Replacement, TopicCopy, TopicOfRecord, TopicState, caller,
+    malformed_part, replay, shards,
 };
 use thalweg_types::group::GroupId;
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
-use thalweg_types::{TopicId, TopicName};
+use thalweg_types::{PartitionId, TopicId, TopicName};
 use tonic_prost::prost::Message;
 
 /// A part is an [`ImportQueue`] that has only records, all of one queue.
@@ -23,16 +25,17 @@ impl TopicState for Queues {
         Box::pin(async move {
             let names = source_names(topics);
             for shard in shards(cut, OFFSETS_TOPIC) {
-                let mut queues = BTreeMap::<GroupId, SavedQueue>::new();
-                let apply = |key: &[u8], value: Option<&[u8]>| {
-                    let QueueRecord { group, change } = QueueRecord::decode(key, value)?;
-                    queues.entry(group).or_default().replay(change);
-                    Ok(())
-                };
-                replay(cut, OFFSETS_TOPIC, shard, apply).await?;
-                for (id, queue) in queues {
-                    for part in queue.into_parts(&names) {
-                        parts.send(encode(&id, part)).await;
+                for (id, queue) in load(cut, shard).await? {
+                    let has_no_topic = queue.has_no_topic();
+                    let of_queue = queue.into_parts(&names);
+                    let is_in_cut = match cut.has_reader(id.as_str()) {
+                        Err(_) if has_no_topic || of_queue.is_empty() => false,
+                        decided => decided?,
+                    };
+                    if is_in_cut {
+                        for part in of_queue {
+                            parts.send(encode(&id, part)).await;
+                        }
                     }
                 }
             }
@@ -42,7 +45,9 @@ impl TopicState for Queues {
 
     fn import<'a>(&'a self, part: Bytes, import: Import<'a>) -> CallFuture<'a, ()> {
         Box::pin(async move {
-            let (id, saved) = decode(part)?;
+            let (id, changes) = decode(part)?;
+            let mut saved = SavedQueue::default();
+            changes.into_iter().for_each(|change| saved.replay(change));
             if saved.has_no_topic() && !import.is_whole {
                 return Ok(());
             }
@@ -59,7 +64,7 @@ impl TopicState for Queues {
                     metadata_version: self.context.metadata.image().version().get(),
                     validate_only: import.mode == Mode::Check,
                     is_ahead: import.is_ahead,
-                    is_end: false,
+                    ..ImportQueue::default()
                 };
                 self.ask(&caller(), id.as_str(), Step::Import(request)).await.map_err(|error| {
                     let message = format!("the queue {id} cannot get its state: {}", error.message);
@@ -89,6 +94,14 @@ impl TopicState for Queues {
         })
     }
 
+    fn replacement<'a>(
+        &'a self,
+        own: &'a dyn Cut,
+        mirrored: Mirrored<'a>,
+    ) -> CallFuture<'a, Option<Box<dyn Replacement + 'a>>> {
+        Box::pin(async move { Ok(Some(Box::new(MirroredQueues::read(self, own, mirrored).await?) as _)) })
+    }
+
     /// A page has the reasons of dead jobs, which can quote their records. A cursor without its pages would skip jobs.
     fn topic_of_record(&self) -> Option<TopicOfRecord> {
         Some(|record| match QueueRecord::decode(record.key?, None).ok()?.change {
@@ -98,11 +111,26 @@ impl TopicState for Queues {
     }
 }
 
+/// The queues of one shard of a cut.
+pub(crate) async fn load(
+    cut: &dyn Cut,
+    shard: PartitionId,
+) -> Result<BTreeMap<GroupId, SavedQueue>, ApiError> {
+    let mut queues = BTreeMap::<GroupId, SavedQueue>::new();
+    let apply = |key: &[u8], value: Option<&[u8]>| {
+        let QueueRecord { group, change } = QueueRecord::decode(key, value)?;
+        queues.entry(group).or_default().replay(change);
+        Ok(())
+    };
+    replay(cut, OFFSETS_TOPIC, shard, apply).await?;
+    Ok(queues)
+}
+
 fn source_names(topics: &[TopicCopy]) -> BTreeMap<TopicId, &TopicName> {
     topics.iter().map(|topic| (topic.source_id, &topic.source_name)).collect()
 }
 
-fn records_of(id: &GroupId, part: Vec<QueueChange>) -> Vec<SavedQueueRecord> {
+pub(crate) fn records_of(id: &GroupId, part: Vec<QueueChange>) -> Vec<SavedQueueRecord> {
     let records = part.into_iter().filter_map(|change| {
         let (key, value) = QueueRecord { group: id.clone(), change }.encode();
         Some(SavedQueueRecord { key: key.into(), value: value?.into() })
@@ -114,19 +142,20 @@ fn encode(id: &GroupId, part: Vec<QueueChange>) -> Bytes {
     ImportQueue { records: records_of(id, part), ..ImportQueue::default() }.encode_to_vec().into()
 }
 
-fn decode(part: Bytes) -> Result<(GroupId, SavedQueue), ApiError> {
+/// The id of a part's queue, and its changes.
+pub(crate) fn decode(part: Bytes) -> Result<(GroupId, Vec<QueueChange>), ApiError> {
     let mut id = None;
-    let mut queue = SavedQueue::default();
+    let mut changes = Vec::new();
     for record in ImportQueue::decode(part).map_err(malformed_part)?.records {
         let QueueRecord { group, change } =
             QueueRecord::decode(&record.key, Some(&record.value)).map_err(malformed_part)?;
         id = Some(group);
-        queue.replay(change);
+        changes.push(change);
     }
-    Ok((id.ok_or_else(|| malformed_part("it has no queue"))?, queue))
+    Ok((id.ok_or_else(|| malformed_part("it has no queue"))?, changes))
 }
 
-fn imported(topic: &TopicCopy) -> ImportedTopic {
+pub(crate) fn imported(topic: &TopicCopy) -> ImportedTopic {
     ImportedTopic {
         source_name: topic.source_name.to_string(),
         source_id: topic.source_id.0.to_vec().into(),

@@ -11,7 +11,8 @@ use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::{SavedSchemas, SchemaRecord};
 use thalweg_schema_rules::{Change, Draft, Registry};
 use thalweg_state_transfer::{
-    Cut, Import, Mode, Parts, TopicCopy, TopicState, caller, malformed_part, replay, shards,
+    Cut, Import, Mirrored, Mode, Parts, Replacement, TopicCopy, TopicState, caller, malformed_part, replay,
+    shards,
 };
 use thalweg_types::internal_topics::SCHEMAS_TOPIC;
 use tonic_prost::prost::Message;
@@ -48,6 +49,14 @@ impl TopicState for Schemas {
                 ApiError::new(error.code, message).with_field("without_schemas")
             })
         })
+    }
+
+    fn replacement<'a>(
+        &'a self,
+        _: &'a dyn Cut,
+        _: Mirrored<'a>,
+    ) -> CallFuture<'a, Option<Box<dyn Replacement + 'a>>> {
+        Box::pin(async { Ok(None) })
     }
 }
 

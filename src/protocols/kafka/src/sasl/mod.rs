@@ -78,6 +78,11 @@ pub trait Authenticator: Send {
     /// Whether the broker checks access at all.
     fn is_on(&self) -> bool;
 
+    /// Whether a mirror can go on with gRPC after its login.
+    fn serves_grpc(&self) -> bool {
+        false
+    }
+
     /// A random number that nobody can guess.
     fn random(&self) -> u128;
 

@@ -1,6 +1,7 @@
 //! The first requests of a connection: the versions, and SASL.
 
 use super::{Code, MIB, Request};
+use crate::apis::BEGIN_GRPC;
 use bytes::Bytes;
 use kafka_wire::{ApiVersionsRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
 use std::collections::BTreeMap;
@@ -41,4 +42,18 @@ pub fn authenticate(auth_bytes: Bytes) -> Request<Result<Bytes, Code>> {
     Request::new(&request, 2, MIB, |response| {
         Ok(Code::check(response.error_code).map(|()| response.auth_bytes))
     })
+}
+
+/// BeginGrpc: lets the connection speak gRPC from its response on. Only Thalweg serves it.
+pub fn begin_grpc() -> Request<()> {
+    Request {
+        name: BEGIN_GRPC.name(),
+        key: BEGIN_GRPC.key,
+        version: 0,
+        is_flexible: false,
+        max_response_bytes: MIB,
+        body: Ok(Bytes::new()),
+        read: Box::new(|_| Ok(())),
+        older: None,
+    }
 }

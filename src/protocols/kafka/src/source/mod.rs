@@ -12,7 +12,7 @@ mod topics;
 
 pub use code::Code;
 pub use groups::{GroupOffset, ListedGroup, group_offsets, list_groups, queue_offsets};
-pub use login::{Versions, api_versions, authenticate, handshake};
+pub use login::{Versions, api_versions, authenticate, begin_grpc, handshake};
 pub use records::{Bound, Fetched, FetchedPartition, Located, Position, epoch_ends, fetch, list_offsets};
 pub use topics::{
     Acl, Metadata, SourcePartition, SourceTopic, describe_acls, describe_configs, metadata, set_configs,

@@ -1,7 +1,7 @@
 //! The requests for a source's records and their offsets.
 
 use super::{Code, MIB, Request};
-use crate::fetch::{READ_COMMITTED, millis};
+use crate::fetch::{AGE_TAG, READ_COMMITTED, millis};
 use bytes::Bytes;
 use kafka_wire::fetch_request::{FetchPartition, FetchTopic};
 use kafka_wire::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -50,6 +50,8 @@ pub struct FetchedPartition {
     pub high_watermark: Offset,
     /// The last stable offset; negative if the source has not told.
     pub stable_end: Offset,
+    /// How long ago the last batch was written, in milliseconds. Only Thalweg tells that.
+    pub age_ms: Option<i64>,
 }
 
 /// An offset to look up.
@@ -96,11 +98,14 @@ pub fn fetch(
         let mut partitions = BTreeMap::new();
         for topic in response.responses {
             for one in topic.partitions {
+                let age = one.unknown_tagged_fields.iter().find(|field| field.tag() == AGE_TAG);
+                let age_ms = age.and_then(|field| field.data()[..].try_into().ok()).map(i64::from_be_bytes);
                 let fetched = Code::check(one.error_code).map(|()| FetchedPartition {
                     batches: one.records.unwrap_or_default(),
                     log_start: Offset(one.log_start_offset),
                     high_watermark: Offset(one.high_watermark),
                     stable_end: Offset(one.last_stable_offset),
+                    age_ms,
                 });
                 partitions
                     .insert((TopicId(topic.topic_id.to_bytes()), PartitionId(one.partition_index)), fetched);

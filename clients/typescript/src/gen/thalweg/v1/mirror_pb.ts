@@ -103,7 +103,7 @@ export type MirrorSettings = Message<"thalweg.v1.MirrorSettings"> & {
   excludedTopics: string[];
 
   /**
-   * Patterns of the groups and queues whose offsets are copied. Empty: all.
+   * Patterns of the groups and queues that are copied. Empty: all.
    *
    * @generated from field: repeated string groups = 3;
    */
@@ -385,7 +385,8 @@ export type MirrorDescription = Message<"thalweg.v1.MirrorDescription"> & {
   topics: MirrorTopic[];
 
   /**
-   * How long ago the copied group offsets were read at the source. Absent if that is not known.
+   * How long ago the copied group offsets, queues and delayed records were read at the source. Absent if that is not
+   * known.
    *
    * @generated from field: optional int64 offsets_age_ms = 7;
    */
@@ -762,7 +763,8 @@ export const MirrorStateSchema: GenEnum<MirrorState> = /*@__PURE__*/
  * Mirrors. A mirror copies the topics, group offsets and schemas of a Kafka or Thalweg cluster continuously, with the
  * same offsets. Its topics are read-only until they are promoted.
  *
- * Any broker accepts every call. Only super users may call. Repeating a call is harmless.
+ * Any broker accepts every call. Only super users may change mirrors, and `describe` on the cluster shows them.
+ * Repeating a call is harmless.
  * Errors of all calls: INVALID_REQUEST, POLICY_VIOLATION.
  *
  * @generated from service thalweg.v1.MirrorService

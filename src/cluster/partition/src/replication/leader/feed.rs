@@ -353,10 +353,12 @@ impl Feed {
                 self.engine.cross_rack.replication.fetch_add(bytes as u64, Ordering::Relaxed);
             }
             let traces = followed.trace_contexts(read.next_offset);
-            let age_ms = if followed.is_caught_up || bytes == 0 {
+            let partition = followed.registration.partition();
+            // A mirror's newest records can be old.
+            let age_ms = if bytes == 0 || (followed.is_caught_up && !partition.role().settings.is_mirror) {
                 0
             } else {
-                followed.registration.partition().log().age_at(followed.next, self.engine.clock.steady())
+                partition.log().age_at(followed.next, self.engine.clock.steady())
             };
             followed.is_caught_up = read.next_offset >= read.log_end_offset;
             followed.next = read.next_offset;

@@ -231,7 +231,8 @@ impl Copy<'_> {
             let changed = blocking::run(move || batches::with_other_producers(&batches)).await;
             batches = changed.map_err(|_| None)?.map_err(|_| damaged())?;
         }
-        match self.backups.local.partitions.append_copies(&self.partition, self.epoch, vec![batches]).await {
+        match self.backups.local.partitions.append_copies(&self.partition, self.epoch, vec![batches], 0).await
+        {
             Err(error) if error.code == ErrorCode::CorruptBatch => return Err(damaged()),
             result => result.map_err(|error| self.failed(error))?,
         }
@@ -337,7 +338,7 @@ impl Copy<'_> {
             return Ok(());
         }
         let appended =
-            self.backups.local.partitions.append_copies(&self.partition, self.epoch, batches).await;
+            self.backups.local.partitions.append_copies(&self.partition, self.epoch, batches, 0).await;
         appended.map_err(|error| self.failed(error))
     }
 

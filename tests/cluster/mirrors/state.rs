@@ -1,0 +1,89 @@
+//! Queues, filters and delayed records follow their source. `backups/state.rs` has the test with all kinds of state.
+
+use super::{Site, await_committed, await_copy, await_text, commit, committed, read};
+use crate::harness::{Commands, eventually};
+
+/// Waits until the output of a command lacks a text.
+#[track_caller]
+fn await_absent(site: &Site, line: &str, text: &str) {
+    eventually(&format!("`{line}` lacks {text:?}"), || (!site.ok(line).contains(text)).then_some(()));
+}
+
+#[test]
+#[ignore = "slow"]
+fn deletions_and_resets_follow_and_what_is_only_here_stays() {
+    let source = Site::with_topic(&[]);
+    source.write("t", "first\nsecond\n");
+    commit(&source, "gone-group", 1);
+    source.ok("group configure unstarted --filter value=first");
+    source.ok("queue configure gone-unused --max-deliveries 3");
+    for queue in ["gone-queue", "reset"] {
+        source.ok(&format!("queue work {queue} t --until-end"));
+    }
+    source.write("t --delay 1h --delay-id gone-record", "reminder\n");
+    let copy = source.mirrored();
+    await_committed(&copy, "gone-group", 1);
+    await_text(&copy, "delayed list t", "reminder");
+    await_text(&copy, "queue list", "gone-unused");
+    await_text(&copy, "group configure unstarted", "value=first");
+    commit(&copy, "own-group", 1);
+    copy.ok("queue work own-queue t -n 1");
+    copy.ok("queue configure own-unused --max-deliveries 3");
+    copy.command("delayed cancel t gone-record").run().refused(&["read-only"]);
+
+    source.ok("group delete gone-group");
+    source.ok("queue delete gone-queue");
+    source.ok("queue delete gone-unused");
+    source.ok("queue reset reset --topic t --to-offset 1 --execute");
+    source.ok("delayed cancel t gone-record");
+    await_absent(&copy, "group list", "gone");
+    await_absent(&copy, "queue list", "gone");
+    await_absent(&copy, "delayed list t", "reminder");
+    await_text(&copy, "queue describe reset -o json", r#""start_offset":1"#);
+    copy.ok("mirror promote m --force");
+    assert_eq!(committed(&copy, "own-group"), Some(1));
+    assert!(copy.ok("queue list").contains("own-unused"));
+    for queue in ["reset", "own-queue"] {
+        assert_eq!(copy.ok(&format!("queue work {queue} t --until-end")), "second\n");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_failback_keeps_the_delayed_records_that_a_forced_failover_has_missed() {
+    let first = Site::with_topic(&[]);
+    first.write("t --delay 1h --delay-id copied", "copied\n");
+    let second = first.mirrored();
+    await_text(&second, "delayed list t", "copied");
+    second.ok("mirror pause m");
+    first.write("t --delay 1h --delay-id missed", "missed\n");
+    assert!(second.ok("mirror promote m --force").contains("delayed records are as old as"));
+    await_text(&first, "topic describe t", "mirror.replaced.by");
+    first.command("delayed reschedule t copied --delay 0s").run().refused(&["read-only"]);
+
+    first.ok(&format!("mirror failback back --from {}", second.kafka));
+    await_text(&first, "delayed list t --id missed -o json", r#""undeliverable":true"#);
+    second.ok("delayed reschedule t copied --delay 0s");
+    await_text(&first, "consume t --from-beginning --until-end", "copied");
+    first.ok("mirror promote back");
+    let left = first.ok("delayed list t -o json");
+    assert!(left.contains("missed") && !left.contains("copied"), "{left}");
+    assert_eq!(read(&first, "t"), "copied\n");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_queue_of_a_promoted_topic_keeps_its_settings() {
+    let source = Site::with_topic(&[]);
+    source.ok("topic create other --partitions 1");
+    source.ok("queue configure q --topic t --topic other --max-deliveries 3");
+    source.write("other", "job\n");
+    let copy = source.mirrored();
+    await_copy(&source, &copy, "other");
+    copy.ok("mirror promote m --topic t");
+    copy.ok("queue configure q --max-deliveries 7");
+    source.ok("queue work q other -n 1");
+    await_text(&copy, "mirror describe m", "queue q keeps its own settings");
+    await_text(&copy, "queue describe q -o json", r#""start_offset":1"#);
+    assert!(copy.json("queue describe q")["settings"].to_string().contains(r#""7""#));
+}
