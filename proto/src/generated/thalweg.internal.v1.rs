@@ -4027,6 +4027,9 @@ pub struct RestoreOffsets {
     /// With `mirrored`: the source has no such group. It is deleted if it has no other offsets than the removed ones.
     #[prost(bool, tag = "8")]
     pub is_deleted: bool,
+    /// With `mirrored` and `filter`: the mirror's name.
+    #[prost(string, tag = "9")]
+    pub mirror: ::prost::alloc::string::String,
 }
 /// Cancels a call.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6930,11 +6933,14 @@ pub struct ExportStateResponse {
     pub part: ::prost::bytes::Bytes,
 }
 /// The rules that a mirror wants.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExportRulesRequest {
     /// Whether it wants only those that deny.
     #[prost(bool, tag = "1")]
     pub only_denials: bool,
+    /// The id of the mirror's cluster.
+    #[prost(string, tag = "2")]
+    pub cluster_id: ::prost::alloc::string::String,
 }
 /// Access rules.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -87,3 +87,62 @@ fn a_queue_of_a_promoted_topic_keeps_its_settings() {
     await_text(&copy, "queue describe q -o json", r#""start_offset":1"#);
     assert!(copy.json("queue describe q")["settings"].to_string().contains(r#""7""#));
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_failback_deletes_what_the_new_primary_has_deleted() {
+    let first = Site::with_topic(&[]);
+    first.write("t", "job\n");
+    commit(&first, "gone-group", 1);
+    first.ok("queue work gone-queue t --until-end");
+    let second = first.mirrored();
+    second.ok("mirror promote m");
+    second.ok("group delete gone-group");
+    second.ok("queue delete gone-queue");
+    first.ok(&format!("mirror failback back --from {}", second.kafka));
+    first.ok("mirror promote back");
+    assert!(!first.ok("group list").contains("gone") && !first.ok("queue list").contains("gone"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_conflict_shows_before_the_source_is_fenced_and_dead_letters_wait_for_the_promotion() {
+    let source = Site::with_topic(&[]);
+    source.ok("topic create failed --partitions 1");
+    source.ok("queue configure q --topic t --dead-letter-topic failed");
+    source.write("t", "dead\nsecond\n");
+    let copy = source.mirrored();
+    await_text(&copy, "queue list", "q");
+    copy.ok("mirror promote m --topic failed");
+    source.command("queue work q t -n 1 --reject-status 1").args(["--", "false"]).run().ok();
+    await_text(&copy, "queue dead q", "rejected");
+    source.ok("queue work q t -n 1");
+    await_text(&copy, "queue describe q -o json", r#""start_offset":2"#);
+    assert_eq!(read(&copy, "failed"), "");
+
+    commit(&copy, "taken", 0);
+    source.ok("queue configure taken --topic t");
+    await_text(&copy, "mirror describe m", "is a consumer group");
+    assert_ne!(copy.command("mirror promote m --wait 2s").run().code, 0);
+    source.write("t", "the source is not fenced\n");
+    copy.ok("group delete taken");
+    copy.ok("mirror promote m");
+    eventually("the letter is written once", || (read(&copy, "failed") == "dead\n").then_some(()));
+}
+
+#[test]
+#[ignore = "slow"]
+fn mirrors_in_opposite_directions_keep_no_removed_denial_for_each_other() {
+    let (first, second) = (Site::with_topic(&[]), Site::start());
+    second.ok("topic create other --partitions 1");
+    first.ok("acl add analyst read subject:t-value --deny");
+    second.ok(&format!("mirror create m --from {} --exclude other", first.kafka));
+    first.ok(&format!("mirror create m --from {} --exclude t --schemas=true", second.kafka));
+    await_text(&second, "acl list", "analyst");
+    second.ok("mirror pause m");
+    first.ok("acl remove analyst read subject:t-value --deny");
+    second.ok("acl add other-user read other --deny");
+    assert!(!await_text(&first, "acl list", "other-user").contains("analyst"));
+    second.ok("mirror resume m");
+    await_absent(&second, "acl list", "analyst");
+}

@@ -78,7 +78,7 @@ pub async fn serve(port: Arc<KafkaPort>, Accepted { io, remote, peer, handshake 
     let login = Login::new(&port, remote.map(|remote| remote.ip()), peer, handshake);
     let budget = Arc::clone(port.operations.answer_budget(CallOrigin::Client));
     let (mut from, mut to) = socket::split(io, port.server.stall_timeout, budget);
-    let end = match serve_requests(&port, (&mut from, &mut to), login).await {
+    let end = match serve_requests(&port, &mut from, &mut to, login).await {
         Ok(login) => mirror_source::serve(&port, to.join(from), login).await,
         Err(end) => end,
     };
@@ -94,7 +94,8 @@ pub async fn serve(port: Arc<KafkaPort>, Accepted { io, remote, peer, handshake 
 /// Serves Kafka's protocol. Returns the login if the connection goes on with gRPC.
 async fn serve_requests<'a>(
     port: &KafkaPort,
-    (from, to): (impl AsyncRead + Unpin, &mut Outgoing),
+    from: impl AsyncRead + Unpin,
+    to: &mut Outgoing,
     login: Login<'a>,
 ) -> Result<Login<'a>, End> {
     let login_ended = login.ended();

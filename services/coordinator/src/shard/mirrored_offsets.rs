@@ -3,7 +3,7 @@
 use super::call::{CallId, Now, Output, Rules};
 use super::topics::ImageTopics;
 use super::{Shard, wire};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use thalweg_group_rules::{Change, Committer, Group};
 use thalweg_metadata::TopicImage;
 use thalweg_proto::internal::v1::group_reply::Reply;
@@ -76,17 +76,16 @@ impl Shard {
         }
         let is_final = request.mirrored() == MirroredOffsets::Final;
         let image = topics.image();
-        let mut removed = BTreeSet::new();
+        let mut removed = BTreeMap::new();
         for named in &request.removed {
-            if let Some(topic) =
-                image.topic(&named.topic).filter(|one| one.takes_mirrored(is_final).is_some())
-            {
-                removed
-                    .extend(named.partitions.iter().map(|index| (topic.name.clone(), PartitionId(*index))));
-            }
+            let Some(topic) = image.topic(&named.topic) else { continue };
+            let Some(origin) = topic.takes_mirrored(is_final) else { continue };
+            let places = named.partitions.iter().map(|index| (topic.name.clone(), PartitionId(*index)));
+            removed.extend(places.map(|at| (at, origin.era())));
         }
-        let forgotten =
-            self.group(id).forget_offsets(|at, offset| offset.is_mirrored && removed.contains(at));
+        let forgotten = self.group(id).forget_offsets(|at, offset| {
+            removed.get(at).is_some_and(|era| offset.is_mirrored || era.has_moved(offset.at))
+        });
         let has_forgotten = !forgotten.is_empty();
         self.apply(id, forgotten, topics, now, out);
 
@@ -96,7 +95,7 @@ impl Shard {
             None => return Ok(()),
             Some(filter) => {
                 let mut read = group.offsets.keys().filter_map(|(name, _)| image.topic(name.as_str()));
-                if !read.all(|topic| topic.leaves_settings_to_mirror(is_final)) {
+                if !read.all(|topic| topic.leaves_settings_to_mirror(&request.mirror, is_final)) {
                     return Err(Refusal::new(
                         ErrorCode::OffsetConflict,
                         "the group reads topics of this cluster",

@@ -52,6 +52,10 @@ impl TopicLookup for TopicsOfShard<'_> {
         self.topics.may_read(reader, topic)
     }
 
+    fn is_mirror(&self, name: &TopicName) -> bool {
+        self.topics.image().topic(name.as_str()).is_some_and(|topic| topic.unpromoted_mirror().is_some())
+    }
+
     fn awaits_saved_state(&self, name: &TopicName) -> bool {
         let image = self.topics.image();
         image.topic(name.as_str()).is_some_and(|topic| image.offsets_wait(topic, self.shard).is_some())

@@ -16,7 +16,7 @@ use std::fmt;
 use std::sync::Arc;
 use thalweg_types::access::AccessRule;
 use thalweg_types::config::Overrides;
-use thalweg_types::successor::{REPLACED_BY, Successor};
+use thalweg_types::successor::{MirrorEra, MovedState, REPLACED_BY, Successor};
 use thalweg_types::{LeaderEpoch, Offset, PartitionId, ProducerId, Timestamp, TopicId, TopicName};
 
 /// The most mirrors of a cluster.
@@ -206,9 +206,9 @@ pub struct Fork {
     pub set_aside_as: TopicId,
     /// The point of each partition that existed then.
     pub points: Vec<ForkPoint>,
-    /// See [`Successor::has_all_state`]. Without it, this cluster may have the only copy of some state.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_all_state: bool,
+    /// See [`Successor::moved_state`].
+    #[serde(default, skip_serializing_if = "MovedState::is_unknown")]
+    pub moved_state: MovedState,
 }
 
 /// Records from `offset` on are divergent, unless their leader epoch is above `last_epoch`.
@@ -374,6 +374,11 @@ impl TopicMirror {
         self.first_offsets.get(usize::try_from(partition.get()).ok()?).copied()
     }
 
+    /// Since when the topic is a mirror.
+    pub fn era(&self) -> MirrorEra {
+        MirrorEra { since: self.since, as_primary: self.fork.as_ref().map(|fork| fork.moved_state) }
+    }
+
     /// The fork point of a partition.
     pub fn fork_point(&self, partition: PartitionId) -> Option<ForkPoint> {
         self.fork.as_ref()?.points.get(usize::try_from(partition.get()).ok()?).copied()
@@ -396,10 +401,10 @@ impl TopicImage {
         })
     }
 
-    /// Whether a mirror may change the settings of the topic's groups and queues. These apply to all their topics, of
+    /// Whether this mirror may change the settings of the topic's groups and queues. These apply to all their topics, of
     /// which a promotion can have only some.
-    pub fn leaves_settings_to_mirror(&self, is_final: bool) -> bool {
-        let origin = self.unpromoted_mirror();
+    pub fn leaves_settings_to_mirror(&self, mirror: &str, is_final: bool) -> bool {
+        let origin = self.unpromoted_mirror().filter(|origin| origin.mirror == mirror);
         origin.is_some_and(|origin| is_final || !matches!(origin.phase, Phase::Promoting { .. }))
     }
 

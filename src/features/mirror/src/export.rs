@@ -1,5 +1,6 @@
 //! The source's side: what this cluster tells the mirror of another one.
 
+use crate::follow::rules::is_of_promoted_topic;
 use crate::{Mirrors, spec};
 use futures_util::StreamExt;
 use futures_util::future::try_join;
@@ -9,12 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::caller::Access;
 use thalweg_metadata::MetadataImage;
+use thalweg_metadata::mirror::Mirror;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::{
     ExportRulesRequest, ExportRulesResponse, ExportStateRequest, ExportStateResponse,
 };
 use thalweg_state_transfer::{LiveCut, Parts, StateKind, TopicCopy, encode_part};
-use thalweg_types::access::{Operation, Resource};
+use thalweg_types::access::{AccessRule, Operation, Resource, ResourceType};
 use thalweg_types::{ErrorCode, Offset, TopicId};
 use tokio::sync::mpsc;
 
@@ -62,7 +64,8 @@ async fn send_state(
     }
     let _turn = mirrors.exports.acquire().await;
     let image = mirrors.current_image().await?;
-    let topics = request.topic_ids.iter().map(|id| exported_topic(&image, access, id));
+    let topics =
+        BTreeSet::from_iter(&request.topic_ids).into_iter().map(|id| exported_topic(&image, access, id));
     let topics = topics.collect::<Result<Vec<_>, _>>()?;
     let has_reader = |id: &str| {
         if !spec::matches_any(&request.groups, id) {
@@ -76,10 +79,10 @@ async fn send_state(
         Ok(true)
     };
     let cut = LiveCut::new(&*mirrors.logs, Arc::clone(&image)).with_readers(&has_reader);
-    for name in &request.kinds {
-        let kind = KINDS.into_iter().find(|kind| kind.name() == name);
-        let kind =
-            kind.ok_or_else(|| ApiError::new(ErrorCode::Unsupported, "a kind of state is not known"))?;
+    if request.kinds.iter().any(|name| KINDS.iter().all(|kind| kind.name() != name)) {
+        return Err(ApiError::new(ErrorCode::Unsupported, "a kind of state is not known"));
+    }
+    for kind in KINDS.into_iter().filter(|kind| request.kinds.iter().any(|name| name == kind.name())) {
         let state = mirrors.states.of(kind);
         if request.is_final {
             state.await_earlier_changes(&topics).await?;
@@ -88,8 +91,8 @@ async fn send_state(
         let send = async {
             while let Some(part) = receiver.recv().await {
                 access.charge_read_quota(part.len());
-                let sent =
-                    sender.send_timeout(Ok(ExportStateResponse { kind: name.clone(), part }), STALL_TIME);
+                let sent = sender
+                    .send_timeout(Ok(ExportStateResponse { kind: kind.name().to_owned(), part }), STALL_TIME);
                 sent.await.map_err(|_| ApiError::new(ErrorCode::Throttled, "the mirror reads too slowly"))?;
             }
             Ok(())
@@ -129,8 +132,19 @@ pub async fn rules(
     request: &ExportRulesRequest,
 ) -> Result<ExportRulesResponse, ApiError> {
     let image = mirrors.current_image().await?;
-    let rules =
-        Vec::from_iter(image.access().rules().iter().filter(|rule| rule.deny || !request.only_denials));
+    // Two mirrors in opposite directions would keep a removed rule for each other. A failback needs those that allow
+    // something on topics, because it takes away what its source lacks.
+    let of_caller =
+        |mirror: &&Arc<Mirror>| mirror.spec.source_cluster == request.cluster_id && !mirror.is_promoted;
+    let opposite = Vec::from_iter(image.mirrors().values().filter(of_caller));
+    let is_echo = |rule: &AccessRule| {
+        (rule.deny || rule.resource_type != ResourceType::Topic)
+            && opposite
+                .iter()
+                .any(|mirror| mirror.rules.contains(rule) && !is_of_promoted_topic(rule, mirror))
+    };
+    let is_wanted = |rule: &AccessRule| (rule.deny || !request.only_denials) && !is_echo(rule);
+    let rules = Vec::from_iter(image.access().rules().iter().filter(is_wanted));
     if !request.only_denials || !rules.is_empty() {
         access.check(Operation::Describe, Resource::CLUSTER)?;
     }

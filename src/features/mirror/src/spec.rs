@@ -156,9 +156,9 @@ pub fn wants_topic(spec: &MirrorSpec, name: &str) -> bool {
     !is_reserved(name) && !is_of_brokers && !is_excluded && matches_any(&spec.topics, name)
 }
 
-/// Whether a mirror has no pattern that limits its topics, apart from its exclusions.
-pub fn selects_all_topics(spec: &MirrorSpec) -> bool {
-    spec.topics.is_empty() || spec.topics.iter().any(|pattern| pattern == "*")
+/// Whether the patterns match every name.
+pub fn matches_all(patterns: &[String]) -> bool {
+    patterns.is_empty() || patterns.iter().any(|pattern| pattern == "*")
 }
 
 /// Whether one of the patterns matches a name. No patterns stand for all names.

@@ -5,7 +5,7 @@ use super::import::{decode, imported_topic};
 use crate::shard::{ClientOfCall, Shard};
 use std::collections::BTreeMap;
 use thalweg_proto::internal::v1::{ImportQueue, MirroredQueue, QueueReply};
-use thalweg_queue_rules::{MirrorEra, MirroredPart, Queue, QueueImport};
+use thalweg_queue_rules::{MirroredPart, Queue, QueueImport};
 use thalweg_types::{Refusal, TopicId};
 
 impl Shard {
@@ -58,7 +58,7 @@ fn part_of(
         if let Some(origin) =
             image.topic_by_id(topic.id).and_then(|own| own.takes_mirrored(mirrored.is_final))
         {
-            eras.insert(topic.id, MirrorEra { since: origin.since, was_primary: origin.fork.is_some() });
+            eras.insert(topic.id, origin.era());
             topics.push(topic);
         }
     }
@@ -72,6 +72,7 @@ fn part_of(
         mirror: mirrored.mirror.clone(),
         digest: mirrored.digest.filter(|_| has_all_topics),
         forgotten: forgotten.collect(),
-        takes_settings: read.all(|topic| topic.leaves_settings_to_mirror(mirrored.is_final)),
+        takes_settings: read
+            .all(|topic| topic.leaves_settings_to_mirror(&mirrored.mirror, mirrored.is_final)),
     })
 }

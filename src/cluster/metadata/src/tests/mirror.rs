@@ -131,7 +131,7 @@ fn a_fence_raises_the_leader_epochs_and_can_be_removed() {
         cluster: "a/b".to_owned(),
         topic: topic_id("copy"),
         since: Timestamp(7),
-        has_all_state: true,
+        moved_state: thalweg_types::successor::MovedState::All,
     };
     assert_eq!(Successor::parse(&successor.to_string()).as_ref(), Some(&successor));
     cluster.run(alter("t", &[(REPLACED_BY, &successor.to_string())], &[])).unwrap();

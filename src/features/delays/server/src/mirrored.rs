@@ -61,7 +61,7 @@ impl<'a> MirroredRecords<'a> {
         for copy in mirrored.topics {
             let origin = image.topic_by_id(copy.id).and_then(|topic| topic.mirror.as_ref());
             let set_aside = origin.and_then(|origin| {
-                let fork = origin.fork.as_ref().filter(|fork| !fork.has_all_state)?;
+                let fork = origin.fork.as_ref().filter(|fork| fork.moved_state.is_unknown())?;
                 Some((origin.since, fork.set_aside_as))
             });
             topics.insert(copy.id, MirrorTopic { copy, set_aside });

@@ -232,13 +232,14 @@ pub async fn import_here(
     let expected = import.next_sequence(&state);
     let is_due = match &request.mirrored {
         Some(mirrored) => mirrored::is_due(delays, target, mirrored, sequence == expected)?,
-        None => topic.awaits_restored_offsets() && sequence >= expected,
-    };
-    if is_due {
-        if sequence > expected && request.mirrored.is_none() {
+        None if !topic.awaits_restored_offsets() => false,
+        None if sequence > expected => {
             let message = "the shard has lost earlier delayed records of the restored topic; retry";
             return Err(ApiError::new(ErrorCode::StorageError, message));
         }
+        None => sequence == expected,
+    };
+    if is_due {
         let changes = mirrored::Effects::of(&part).map_err(of_batch)?;
         if changes.adds_records && state.memory() > MAX_SHARD_MEMORY {
             let message = format!(

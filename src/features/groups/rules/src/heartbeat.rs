@@ -82,6 +82,10 @@ pub trait TopicLookup {
     fn may_read(&self, _reader: &Reader, _topic: &TopicName) -> bool {
         true
     }
+    /// Whether a mirror copies the topic from another cluster.
+    fn is_mirror(&self, _topic: &TopicName) -> bool {
+        false
+    }
     /// Whether the readers of the topic wait for their saved state, in a restore or after a loss.
     fn awaits_saved_state(&self, _topic: &TopicName) -> bool {
         false

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
+use thalweg_group_rules::CommittedOffset;
 use thalweg_proto::internal::v1::{MirroredOffsets, RestoreOffsets};
 use thalweg_proto::{ApiError, v1};
 use thalweg_state_transfer::{Cut, Mirrored, Replaced, Replacement, TopicCopy, caller, decode_part, shards};
@@ -41,6 +42,12 @@ impl<'a> MirroredGroups<'a> {
         mirrored: Mirrored<'a>,
     ) -> Result<MirroredGroups<'a>, ApiError> {
         let topics = BTreeMap::from_iter(mirrored.topics.iter().map(|topic| (&topic.name, topic)));
+        let image = groups.context.metadata.snapshot();
+        let is_copied = |topic: &TopicCopy, offset: &CommittedOffset| {
+            let origin = image.topic_by_id(topic.id).and_then(|topic| topic.mirror.as_ref());
+            offset.is_of(topic.id)
+                && (offset.is_mirrored || origin.is_some_and(|origin| origin.era().has_moved(offset.at)))
+        };
         let mut all = BTreeMap::new();
         for shard in shards(own, OFFSETS_TOPIC) {
             for (id, group) in SavedShard::load(own, shard).await?.groups {
@@ -48,8 +55,7 @@ impl<'a> MirroredGroups<'a> {
                     continue;
                 }
                 let copied = group.offsets.iter().filter_map(|((name, partition), offset)| {
-                    let topic =
-                        topics.get(name).filter(|topic| offset.is_mirrored && offset.is_of(topic.id))?;
+                    let topic = topics.get(name).filter(|topic| is_copied(topic, offset))?;
                     Some((topic.source_id, *partition))
                 });
                 let difference = Difference {
@@ -87,6 +93,7 @@ impl<'a> MirroredGroups<'a> {
             filter,
             removed: self.mirrored.topics.iter().filter_map(in_topic).collect(),
             is_deleted: source_filter.is_none(),
+            mirror: self.mirrored.mirror.to_owned(),
             ..RestoreOffsets::default()
         };
         match call::import(self.groups, &caller(), request).await {

@@ -63,8 +63,7 @@ pub async fn adopt(
                 own_groups::rewind_to_fork(link, own, &points).await?;
             }
             let origin = topics::origin(link, source);
-            let has_all_state =
-                own.config.replaced_by.as_ref().is_some_and(|successor| successor.has_all_state);
+            let moved_state = own.config.replaced_by.as_ref().map(|one| one.moved_state).unwrap_or_default();
             TopicChange::Adopt(TopicMirror {
                 can_fence: true,
                 caught_up_at: own
@@ -72,7 +71,7 @@ pub async fn adopt(
                     .replaced_by
                     .as_ref()
                     .map_or(origin.since, |successor| successor.since),
-                fork: Some(Fork { set_aside_as: TopicId(rand::random()), points, has_all_state }),
+                fork: Some(Fork { set_aside_as: TopicId(rand::random()), points, moved_state }),
                 ..origin
             })
         }

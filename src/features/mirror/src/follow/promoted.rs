@@ -4,14 +4,14 @@ use super::topics::{is_gone, read_settings, source_of};
 use super::{Link, ends};
 use crate::problem::{Findings, Problem};
 use crate::source::View;
-use crate::spec::wants_topic;
+use crate::spec::{matches_all, wants_topic};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_kafka::source::{self as wire, Bound, Code};
 use thalweg_metadata::mirror::{Phase, Promotion, TopicChange};
 use thalweg_metadata::{MetadataImage, TopicImage};
 use thalweg_offset_import::LogEnds;
-use thalweg_types::successor::{REPLACED_BY, Successor};
+use thalweg_types::successor::{MovedState, REPLACED_BY, Successor};
 use thalweg_types::{Offset, Timestamp};
 
 /// The most topics that one request fences.
@@ -197,7 +197,7 @@ pub async fn fence(
                     cluster: cluster.clone(),
                     topic: topic.id,
                     since: since(topic),
-                    has_all_state: false,
+                    moved_state: MovedState::Unknown,
                 };
                 values.push((topic.name.as_str(), successor.to_string()));
             }
@@ -229,13 +229,14 @@ pub async fn fence(
     Ok(Fenced { view: link.source.view_at(&view.address, Some(&names)).await?, failures })
 }
 
-/// Notes in the fences that these promoted topics have got all state. A failback then need not keep what they no longer have.
+/// Notes in the fences that these promoted topics have got their state. A failback then need not keep what they no longer have.
 pub async fn confirm_state(link: Link<'_>, view: &View, topics: &[Arc<TopicImage>]) -> Result<(), Problem> {
     let names = Vec::from_iter(topics.iter().map(|topic| topic.name.as_str()));
+    let moved_state = if matches_all(&link.spec.groups) { MovedState::All } else { MovedState::Delays };
     let mut values = Vec::new();
     for (topic, successor) in topics.iter().zip(read_successors(link, view, &names).await) {
         if let Some(successor) = successor?.filter(|known| known.topic == topic.id) {
-            values.push((topic.name.as_str(), Successor { has_all_state: true, ..successor }.to_string()));
+            values.push((topic.name.as_str(), Successor { moved_state, ..successor }.to_string()));
         }
     }
     for some in values.chunks(FENCES_PER_REQUEST) {

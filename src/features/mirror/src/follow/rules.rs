@@ -1,13 +1,14 @@
 //! Follows the source's access rules.
 
-use super::{Link, state};
+use super::{Link, failback, state};
 use crate::CHANGE_TIME;
 use crate::problem::{Findings, Problem};
 use crate::source::View;
-use crate::spec::{selects_all_topics, wants_topic};
+use crate::spec::{matches_all, wants_topic};
 use std::collections::{BTreeMap, BTreeSet};
 use thalweg_kafka::source::{self as wire, Acl, Code};
 use thalweg_metadata::mirror::{Mirror, MirrorChange, MirrorSpec};
+use thalweg_proto::internal::v1::ExportRulesRequest;
 use thalweg_types::access::{
     AccessChange, AccessRule, MAX_ACCESS_CHANGES, MAX_RULES, Operation, PatternType, Resource, ResourceType,
 };
@@ -29,7 +30,9 @@ pub async fn copy(link: Link<'_>, view: &View) -> Result<Findings, Problem> {
 /// The rules of the source. `None` if the mirror follows none.
 async fn read(link: Link<'_>, view: &View) -> Result<Option<Vec<Acl>>, Problem> {
     if state::is_carried(link, &view.address).await? {
-        let (mut rules, members) = link.source.export_rules(&view.address, !link.spec.copies_rules).await?;
+        let cluster_id = link.image().cluster_id().map(|id| id.0.to_string()).unwrap_or_default();
+        let request = ExportRulesRequest { only_denials: !link.spec.copies_rules, cluster_id };
+        let (mut rules, members) = link.source.export_rules(&view.address, request).await?;
         // A membership would also grant what this cluster allows to the role.
         let mut of_members = Vec::new();
         for rule in rules.iter().filter(|rule| rule.deny && rule.principal.role_name().is_some()) {
@@ -99,9 +102,22 @@ async fn apply(link: Link<'_>, view: &View, acls: Vec<Acl>) -> Result<Findings, 
         remove_revoked(link, &of_source, &copied, &own).await?;
     }
     let added = wanted.iter().filter(|rule| !image.access().rules().contains(rule)).map(|rule| (true, rule));
-    // The rules from a time with `--acls` stay, and so do the denials that limit them.
-    let denials = BTreeSet::from_iter(of_source.iter().filter(|rule| rule.deny));
-    let is_followed = |rule: &&AccessRule| link.spec.copies_rules || (rule.deny && !denials.contains(rule));
+    // The rules from a time with `--acls` stay, and so do the denials that limit them. A denial for one topic can be
+    // newer than this view of the topics.
+    let mut denials = BTreeMap::<_, Vec<&AccessRule>>::new();
+    for rule in of_source.iter().filter(|rule| rule.deny) {
+        denials.entry((&rule.principal, rule.operation)).or_default().push(rule);
+    }
+    let is_denied_at_source = |own: &AccessRule| {
+        let covers = |rule: &&AccessRule| {
+            let is_for_topic =
+                (own.resource_type, own.pattern_type) == (ResourceType::Topic, PatternType::Literal);
+            *rule == own || (is_for_topic && rule.selects(Resource::topic(&own.name)))
+        };
+        denials.get(&(&own.principal, own.operation)).is_some_and(|rules| rules.iter().any(covers))
+    };
+    let is_followed =
+        |rule: &&AccessRule| link.spec.copies_rules || (rule.deny && !is_denied_at_source(rule));
     let removed = mirror.rules.difference(&wanted).filter(is_followed).map(|rule| (false, rule));
     // Changes that take rights away come first.
     let mut changes = Vec::from_iter(added.chain(removed));
@@ -144,16 +160,16 @@ fn denials_for_data(
             };
             return copied.iter().copied().filter(selects).map(for_topic).collect();
         }
-        ResourceType::Topic => selects_all_topics(spec) || copied.iter().any(selects),
+        ResourceType::Topic => matches_all(&spec.topics) || copied.iter().any(selects),
         ResourceType::Subject => spec.copies_schemas,
-        ResourceType::Group => selects_all_topics(spec),
+        ResourceType::Group => matches_all(&spec.topics),
         ResourceType::TransactionalId | ResourceType::Cluster => false,
     };
     Vec::from_iter(is_kept.then(|| rule.clone()))
 }
 
 /// Whether a rule belongs to a topic that this cluster owns now.
-fn is_of_promoted_topic(rule: &AccessRule, mirror: &Mirror) -> bool {
+pub fn is_of_promoted_topic(rule: &AccessRule, mirror: &Mirror) -> bool {
     (rule.resource_type, rule.pattern_type) == (ResourceType::Topic, PatternType::Literal)
         && mirror.promoted.contains(rule.name.as_str())
 }
@@ -202,7 +218,8 @@ async fn remove_revoked(
     Ok(())
 }
 
-/// The names of the source's topics that the mirror copies, or has promoted. A local topic can have taken a name.
+/// The names of the source's topics that the mirror copies, is about to take over, or has promoted.
+/// A local topic can have taken a name.
 fn copied_topics<'a>(link: Link<'_>, view: &'a View) -> BTreeSet<&'a str> {
     let image = link.image();
     let promoted = image.mirrors().get(link.name).map(|mirror| &mirror.promoted);
@@ -211,6 +228,8 @@ fn copied_topics<'a>(link: Link<'_>, view: &'a View) -> BTreeSet<&'a str> {
         Some(own) => {
             own.mirror.as_ref().is_some_and(|origin| origin.mirror == link.name)
                 || promoted.is_some_and(|promoted| promoted.contains(*name))
+                || (wants_topic(link.spec, name)
+                    && view.topic(name).is_some_and(|source| failback::check(link, own, source).is_ok()))
         }
     };
     view.metadata.topics.keys().map(String::as_str).filter(is_copied).collect()
@@ -219,7 +238,7 @@ fn copied_topics<'a>(link: Link<'_>, view: &'a View) -> BTreeSet<&'a str> {
 /// The rules that stand for a rule of the source. A mirror of some topics allows nothing on other ones, such
 /// as this cluster's `own`.
 fn limited(rule: &AccessRule, spec: &MirrorSpec, copied: &BTreeSet<&str>, own: &[&str]) -> Vec<AccessRule> {
-    let selects_all = selects_all_topics(spec);
+    let selects_all = matches_all(&spec.topics);
     match rule.resource_type {
         ResourceType::Cluster if !rule.deny && !selects_all => return Vec::new(),
         ResourceType::Topic if !rule.deny && !(selects_all && spec.excluded_topics.is_empty()) => {}

@@ -22,7 +22,8 @@ const MIN_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE_FOR_SIZE: Duration = Duration::from_secs(60);
 /// Each round moves the whole state, so a larger one is copied less often.
 const BYTES_PER_SECOND: usize = 1 << 20;
-const SUBJECT: &str = "queues, filters and delayed records";
+/// The start of each problem with the state.
+pub const SUBJECT: &str = "queues, filters and delayed records";
 
 /// Ends of all copied topics that this cluster has reached, and a time before they were read.
 pub type Reached = Option<(Instant, LogEnds)>;
@@ -108,7 +109,7 @@ impl Round<'_> {
     ) -> Result<Findings, Problem> {
         let Link { mirrors, name, spec, source } = self.link;
         let copies = Vec::from_iter(self.topics.iter().filter_map(|topic| copy_of(topic)));
-        let is_whole = self.has_all_topics && spec::selects_all_topics(spec);
+        let is_whole = self.has_all_topics && stands_for_cluster(self.link);
         let mirrored = Mirrored { mirror: name, topics: &copies, is_final: self.is_final, is_whole };
         let has_reader = |id: &str| Ok(spec::matches_any(&spec.groups, id));
         let own = LiveCut::new(&*mirrors.logs, mirrors.current_image().await?).with_readers(&has_reader);
@@ -140,7 +141,9 @@ impl Round<'_> {
         let mut findings = Findings::default();
         for (_, replacement) in replacements {
             let replaced = replacement.apply(&with_ends).await;
-            findings.problems.extend(replaced.errors.into_iter().map(Problem::from));
+            findings
+                .problems
+                .extend(replaced.errors.into_iter().map(|error| Problem::from(error).about(SUBJECT)));
             findings.notes.extend(replaced.notes.iter().map(|note| shown(note)));
         }
         Ok(findings)
@@ -163,6 +166,22 @@ impl Round<'_> {
             is_final: self.is_final,
         }
     }
+}
+
+/// Whether the groups and queues without a topic are the source's. With a further mirror here, or with a mirror in the
+/// opposite direction, two clusters would overwrite each other's. The latter must exclude this cluster's own topics.
+fn stands_for_cluster(link: Link<'_>) -> bool {
+    let image = link.image();
+    let is_excluded = |topic: &Arc<TopicImage>| {
+        let excluded = &link.spec.excluded_topics;
+        !topic.internal
+            && !topic.is_read_only()
+            && !excluded.is_empty()
+            && spec::matches_any(excluded, topic.name.as_str())
+    };
+    spec::matches_all(&link.spec.topics)
+        && image.mirrors().iter().all(|(name, mirror)| name == link.name || mirror.is_promoted)
+        && !image.topics().any(is_excluded)
 }
 
 fn copy_of(topic: &TopicImage) -> Option<TopicCopy> {

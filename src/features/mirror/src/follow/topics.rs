@@ -95,18 +95,19 @@ pub async fn discover(link: Link<'_>, view: &View) -> Findings {
             }
         }
     }
-    if !new.is_empty() && findings.ok(protect(link, view).await).is_some() {
+    if !(new.is_empty() && replaced.is_empty()) && findings.ok(protect(link, view).await).is_some() {
         findings.extend(create(link, view, &new).await);
-    }
-    for (own, source) in replaced {
-        findings
-            .ok(failback::adopt(link, view, own, source).await.map_err(|problem| problem.about(&own.name)));
+        for (own, source) in replaced {
+            findings.ok(failback::adopt(link, view, own, source)
+                .await
+                .map_err(|problem| problem.about(&own.name)));
+        }
     }
     findings.ok(extend(link, view, &grown).await);
     findings
 }
 
-/// Copies the rules of a Thalweg source before new topics, so that nobody reads these before the denials arrive.
+/// Copies the rules of a Thalweg source before its records, so that nobody reads these before the denials arrive.
 async fn protect(link: Link<'_>, view: &View) -> Result<(), Problem> {
     if state::is_carried(link, &view.address).await? {
         rules::copy(link, view).await?;

@@ -85,9 +85,17 @@ pub(super) async fn promote(
     let carries_state = state::is_carried(link, &view.address).await?;
     let has_all_topics = selection.is_all();
     if carries_state {
-        state::Round { link, address: &view.address, topics: &topics, is_final: false, has_all_topics }
-            .check()
-            .await?;
+        let round =
+            state::Round { link, address: &view.address, topics: &topics, is_final: false, has_all_topics };
+        round.check().await?;
+        // Only an import shows whether this cluster can take the state.
+        if let Some(problem) = before.problems.iter().find(|problem| problem.starts_with(state::SUBJECT)) {
+            return Err(Problem::transient(problem));
+        }
+        if before.offsets_age_ms.is_none() && has_all_topics && !topics.is_empty() && !is_dry_run {
+            let first_copy = || "the first copy of the groups and queues".to_owned();
+            return Err(Problem::transient(before.problems.first().cloned().unwrap_or_else(first_copy)));
+        }
     }
     response.notes.push(what_stays_behind(link, carries_state, !fenceable.is_empty()));
     if is_dry_run {
@@ -112,8 +120,7 @@ pub(super) async fn promote(
     let stopped = selection.unpromoted(link);
     let round =
         state::Round { link, address: &view.address, topics: &stopped, is_final: true, has_all_topics };
-    let round = carries_state.then_some(round);
-    let completed = complete(link, &view, &stopped, &ends, (&mut schemas, round), response).await;
+    let completed = complete(&round, carries_state, &view, &ends, &mut schemas, response).await;
     let completed = async { finish(link, completed?, at, true).await }.await;
     if completed.is_err() {
         // If this fails too, the topics stay read-only, and the next call resumes them.
@@ -233,13 +240,14 @@ fn check_unmoved(before: &LogEnds, later: &LogEnds) -> Result<(), Problem> {
 
 /// The steps after the copy has stopped. Returns the closed partitions.
 async fn complete(
-    link: Link<'_>,
+    round: &state::Round<'_>,
+    carries_state: bool,
     view: &View,
-    topics: &[Arc<TopicImage>],
     ends: &LogEnds,
-    (schemas, round): (&mut schemas::Reader, Option<state::Round<'_>>),
+    schemas: &mut schemas::Reader,
     response: &mut v1::PromoteMirrorResponse,
 ) -> Result<Closed, Problem> {
+    let state::Round { link, topics, .. } = *round;
     let (closed, result) = close(link, topics, false).await;
     result?;
     if link.spec.copies_schemas {
@@ -250,7 +258,7 @@ async fn complete(
     response.notes.extend(findings.into_notes()?);
     // The source takes no more writes, and the copy has reached its ends.
     let mut committed = groups.clone();
-    if let Some(round) = round {
+    if carries_state {
         response.notes.extend(round.copy(|_| async { ends.clone() }).await?.into_notes()?);
         rules::copy(link, view).await?.into_notes()?;
         committed.retain(|group| !group.listed.is_queue);

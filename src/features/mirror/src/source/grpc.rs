@@ -48,10 +48,10 @@ impl SourceCluster {
     pub async fn export_rules(
         &self,
         address: &str,
-        only_denials: bool,
+        request: ExportRulesRequest,
     ) -> Result<(Vec<AccessRule>, Vec<RoleMember>), Problem> {
         let mut client = self.grpc_client(address).await?;
-        let response = self.awaited(client.export_rules(ExportRulesRequest { only_denials })).await?;
+        let response = self.awaited(client.export_rules(request)).await?;
         Ok(decode_part(&response.into_inner().rules_and_members)?)
     }
 

@@ -38,7 +38,7 @@ pub use copies::JobCopy;
 pub use dead::{Fate, Place, letter_checksum};
 pub use locks::{Grant, LockRequest, LockedRange};
 pub use marks::MarkKey;
-pub use mirrored::{MirrorEra, MirroredPart};
+pub use mirrored::MirroredPart;
 pub use orders::{CopyOrder, Order, Planning, ScanFrom, ScanOrder, ScanResult, Scanned};
 pub use outcomes::{Outcome, Owner, Settled};
 pub use partition::{DeadRange, Event, PartitionSummary};

@@ -10,21 +10,13 @@ use super::stored::{Cursor, MirroredCursor, Page, QueueChange, QueueValue};
 use super::transfer::{QueueImport, SavedQueue};
 use std::collections::{BTreeMap, BTreeSet};
 use thalweg_types::queue::settings::Settings;
+use thalweg_types::successor::MirrorEra;
 use thalweg_types::{Refusal, Timestamp, TopicId, TopicIdPartition, TopicName};
 
 /// The size at which a part takes no further partition.
 const PART_BYTES: usize = 256 << 10;
 /// About the size of a record without its page.
 const RECORD_BYTES: usize = 128;
-
-/// Since when a topic is a mirror.
-#[derive(Debug, Clone, Copy)]
-pub struct MirrorEra {
-    /// When its copy began.
-    pub since: Timestamp,
-    /// Whether clients wrote to it before.
-    pub was_primary: bool,
-}
 
 /// One result of [`SavedQueue::into_whole_partitions`], and what it replaces.
 #[derive(Debug)]
@@ -55,11 +47,23 @@ impl Cursor {
         self.totals.accepted.saturating_add(self.dead_total)
     }
 
+    /// Whether it is a copy of the source's cursor, or the source has got a copy of it.
+    fn is_shared(&self, era: MirrorEra) -> bool {
+        // The id of a pass is the time of its start.
+        let started_at = Timestamp(i64::try_from(self.pass.id).unwrap_or(i64::MAX));
+        self.mirrored.is_some_and(|copied| copied.since == era.since) || era.has_moved(started_at)
+    }
+
+    /// Whether it is a mirror's copy, and no worker of this cluster has finished a job since.
+    pub(super) fn is_unworked_copy(&self) -> bool {
+        self.mirrored.is_some_and(|copied| self.finished() == copied.finished)
+    }
+
     /// Whether workers have finished jobs since the topic became a mirror, and since the last copy.
     fn has_own_work(&self, era: MirrorEra) -> bool {
         match self.mirrored.filter(|copied| copied.since == era.since) {
             Some(copied) => self.finished() > copied.finished,
-            None => !era.was_primary && self.finished() > 0,
+            None => era.as_primary.is_none() && self.finished() > 0,
         }
     }
 }
@@ -70,9 +74,9 @@ impl SavedQueue {
         self.value.as_ref()?.mirrored.as_ref()
     }
 
-    /// The topics in which a mirror has copied a cursor.
-    pub fn mirrored_topics(&self) -> BTreeSet<TopicId> {
-        self.cursors.iter().filter(|(_, cursor)| cursor.mirrored.is_some()).map(|(at, _)| at.topic).collect()
+    /// The topics in which the queue only follows their source.
+    pub fn followed_topics(&self, era_of: impl Fn(TopicId) -> Option<MirrorEra>) -> BTreeSet<TopicId> {
+        followed_topics(self.cursors.iter().map(|(at, cursor)| (at.topic, *cursor)), era_of)
     }
 
     /// Whether the queue reads a topic, or has a position in it.
@@ -175,8 +179,11 @@ impl Queue {
             }
             self.mirror_marks(part, &replaced, part.digest.is_some() && !keeps_progress);
         }
-        for topic in part.import.topics.values().filter(|topic| part.forgotten.contains(&topic.id)) {
-            if part.eras.get(&topic.id).is_some_and(|era| self.follows(topic.id, *era)) {
+        let cursors =
+            self.partitions.iter().filter_map(|(at, partition)| Some((at.topic, partition.cursor?)));
+        let followed = followed_topics(cursors, |topic| part.eras.get(&topic).copied());
+        for topic in part.import.topics.values() {
+            if part.forgotten.contains(&topic.id) && followed.contains(&topic.id) {
                 self.forget_topic(Some(topic.id), Some(&topic.name), now);
             }
         }
@@ -207,19 +214,21 @@ impl Queue {
             }
         }
     }
+}
 
-    /// Whether all that the queue has done in a topic comes from the topic's present source.
-    fn follows(&self, topic: TopicId, era: MirrorEra) -> bool {
-        let own =
-            Vec::from_iter(self.partitions.iter().filter(|(at, _)| at.topic == topic).map(|(_, one)| one));
-        let is_copied = |partition: &&Partition| {
-            partition
-                .cursor
-                .and_then(|cursor| cursor.mirrored)
-                .is_some_and(|copied| copied.since == era.since)
-        };
-        own.iter().any(is_copied) && !own.iter().any(|partition| partition.has_own_work(era))
+/// The mirror topics in which the source has, or has had, all that the cursors stand for.
+fn followed_topics(
+    cursors: impl Iterator<Item = (TopicId, Cursor)>,
+    era_of: impl Fn(TopicId) -> Option<MirrorEra>,
+) -> BTreeSet<TopicId> {
+    let mut shared = BTreeSet::new();
+    let mut with_own_work = BTreeSet::new();
+    for (topic, cursor) in cursors {
+        let Some(era) = era_of(topic) else { continue };
+        shared.extend(cursor.is_shared(era).then_some(topic));
+        with_own_work.extend(cursor.has_own_work(era).then_some(topic));
     }
+    &shared - &with_own_work
 }
 
 /// The state of a partition at the source.
@@ -252,7 +261,7 @@ impl<'a> CopiedPartition<'a> {
 
 impl Partition {
     fn has_own_work(&self, era: MirrorEra) -> bool {
-        let has_workers = self.runs.counts().locked > 0 && !era.was_primary;
+        let has_workers = self.runs.counts().locked > 0 && era.as_primary.is_none();
         has_workers || self.cursor.is_some_and(|cursor| cursor.has_own_work(era))
     }
 

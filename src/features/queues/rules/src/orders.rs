@@ -287,6 +287,7 @@ impl Queue {
             // Workers that are busy with a lower topic are as good as idle.
             let is_needed = planning.has_idle_worker
                 || (planning.has_room_to_choose && self.priorities.ranking().has(at.topic));
+            let is_mirror = self.mirrors.contains(&at.topic);
             let is_held_back = self.change(at, now, |partition, step| {
                 // With a full budget, the list of dead records does not grow. Other queues must not make it shorter.
                 let before = partition.order_state.dead_ranges.filter(|_| planning.is_budget_full);
@@ -297,7 +298,10 @@ impl Queue {
                 partition.order_state.dead_ranges = Some(partition.finished_dead_ranges(step));
                 let planning =
                     Planning { has_idle_worker: is_needed && partition.size(step) < held_back, ..planning };
-                orders.extend(partition.copy_order(&topic, step).map(Order::Copy));
+                // The source writes these dead letters. Each round of the mirror would ask for them again.
+                if !(is_mirror && partition.cursor.is_some_and(|cursor| cursor.is_unworked_copy())) {
+                    orders.extend(partition.copy_order(&topic, step).map(Order::Copy));
+                }
                 let start = if is_old { step.settings.start } else { Start::Earliest };
                 let reach = Reach { start, lookahead, may_look_far };
                 orders.extend(partition.scan_order(&topic, reach, planning, step).map(Order::Scan));

@@ -43,6 +43,8 @@ pub struct Queue {
     /// The topics that exist, each with the number of its partitions that are served. Other partitions keep their
     /// state, because their topic may come back.
     served: BTreeMap<TopicId, (TopicName, i32)>,
+    /// Those of them that are mirrors.
+    pub(super) mirrors: BTreeSet<TopicId>,
     /// The records of the log, until the start.
     loaded: BTreeMap<TopicIdPartition, (Option<Cursor>, BTreeMap<u32, Page>)>,
     is_stored: bool,
@@ -316,7 +318,9 @@ impl Queue {
             .filter(|name| !topics.awaits_saved_state(name))
             .filter_map(|name| topics.topic(name).map(|(id, count)| (id, (name.clone(), count))));
         let mut served = BTreeMap::from_iter(found);
-        if served == self.served {
+        let mirrors =
+            served.iter().filter(|(_, (name, _))| topics.is_mirror(name)).map(|(id, _)| *id).collect();
+        if served == self.served && mirrors == self.mirrors {
             return;
         }
         let mut added = Partitions::new();
@@ -336,6 +340,7 @@ impl Queue {
         self.is_value_changed |=
             self.value.recovering.extract_if(.., |(topic, _)| served.contains_key(topic)).count() > 0;
         self.served = served;
+        self.mirrors = mirrors;
         self.rank_topics();
         self.partitions.extend(added.iter().map(|at| (*at, Partition::default())));
         self.change_all(now, |partition, step| {

@@ -14,7 +14,7 @@ use thalweg_queue_rules::SavedQueue;
 use thalweg_state_transfer::{Cut, Mirrored, Replaced, Replacement, TopicCopy, caller, shards};
 use thalweg_types::group::GroupId;
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
-use thalweg_types::{ErrorCode, TopicId};
+use thalweg_types::{ErrorCode, Timestamp, TopicId};
 use tonic_prost::prost::Message;
 
 /// How many queues are changed at the same time.
@@ -36,8 +36,10 @@ pub(crate) struct MirroredQueues<'a> {
 struct BothSides {
     /// The hash of the state that this mirror has last given to this cluster's queue.
     own_digest: Option<u64>,
-    /// The topics in which this cluster's queue has copied state.
+    /// The topics in which this cluster's queue only follows the source.
     own_topics: BTreeSet<TopicId>,
+    /// The topics about whose dead letters it has marks.
+    own_marked_topics: BTreeSet<TopicId>,
     /// Whether this cluster's queue has only settings.
     has_no_topic: bool,
     source: Option<SavedQueue>,
@@ -51,13 +53,16 @@ impl<'a> MirroredQueues<'a> {
         own: &dyn Cut,
         mirrored: Mirrored<'a>,
     ) -> Result<MirroredQueues<'a>, ApiError> {
+        let image = queues.context.metadata.snapshot();
+        let era_of = |id| Some(image.topic_by_id(id)?.mirror.as_ref()?.era());
         let mut all = BTreeMap::new();
         for shard in shards(own, OFFSETS_TOPIC) {
             for (id, queue) in load(own, shard).await? {
                 let of_mirror = queue.mirrored().filter(|(mirror, _)| mirror == mirrored.mirror);
                 let sides = BothSides {
                     own_digest: of_mirror.map(|(_, digest)| *digest),
-                    own_topics: queue.mirrored_topics(),
+                    own_topics: queue.followed_topics(era_of),
+                    own_marked_topics: queue.marked_topics(),
                     has_no_topic: queue.has_no_topic(),
                     ..BothSides::default()
                 };
@@ -72,6 +77,7 @@ impl<'a> MirroredQueues<'a> {
     /// The calls that replace a queue's state. None if it has that state already.
     fn requests(&self, id: &GroupId, sides: BothSides, topics: &[TopicCopy]) -> Vec<ImportQueue> {
         let Mirrored { mirror, is_final, is_whole, .. } = self.mirrored;
+        let image = self.queues.context.metadata.snapshot();
         let has_source = sides.source.is_some();
         let source = sides.source.unwrap_or_default();
         let marked = source.marked_topics();
@@ -84,20 +90,32 @@ impl<'a> MirroredQueues<'a> {
             if is_forgotten {
                 forgotten_topics.push(topic.id.0.to_vec().into());
             }
-            if is_read || is_forgotten || marked.contains(&topic.source_id) {
+            let is_at_source = is_read || marked.contains(&topic.source_id);
+            if is_at_source {
+                // A failback must replace the state, also if the source's is the same as at an earlier time.
+                let since = image
+                    .topic_by_id(topic.id)
+                    .and_then(|own| own.mirror.as_ref())
+                    .map(|origin| origin.since);
+                digest = stable_hash(&[
+                    &digest.to_be_bytes(),
+                    &topic.id.0,
+                    &since.unwrap_or(Timestamp::NONE).as_millis().to_be_bytes(),
+                ]);
+            }
+            if is_at_source || is_forgotten || sides.own_marked_topics.contains(&topic.id) {
                 named.push(imported(topic));
-                digest = stable_hash(&[&digest.to_be_bytes(), &topic.id.0]);
             }
         }
         let is_due = if has_source {
-            is_final || sides.own_digest != Some(digest)
+            is_final || sides.own_digest != Some(digest) || !forgotten_topics.is_empty()
         } else {
             !forgotten_topics.is_empty() || (is_whole && sides.has_no_topic && sides.own_digest.is_some())
         };
         if !is_due {
             return Vec::new();
         }
-        let metadata_version = self.queues.context.metadata.image().version().get();
+        let metadata_version = image.version().get();
         let parts = source.into_whole_partitions();
         let count = parts.len();
         let request = |(number, part)| ImportQueue {
@@ -122,6 +140,13 @@ impl<'a> MirroredQueues<'a> {
         sides: BothSides,
         topics: &[TopicCopy],
     ) -> Result<Vec<String>, ApiError> {
+        if self.mirrored.is_whole
+            && sides.has_no_topic
+            && sides.source.is_none()
+            && sides.own_digest.is_none()
+        {
+            return Ok(vec![format!("queue {id} has settings only in this cluster")]);
+        }
         let mut keeps_progress = false;
         let mut keeps_settings = false;
         for request in self.requests(id, sides, topics) {

@@ -2,6 +2,7 @@
 
 use super::*;
 use proptest::prelude::*;
+use thalweg_types::successor::MirrorEra;
 
 const SOURCE_ID: TopicId = TopicId([9; 16]);
 
@@ -28,7 +29,7 @@ fn copy(source: &World, standby: &mut World) {
     for changes in saved.into_whole_partitions() {
         let part = MirroredPart {
             import: QueueImport::new(changes, vec![topic.clone()], false),
-            eras: [(AT.topic, MirrorEra { since: Timestamp(1), was_primary: false })].into(),
+            eras: [(AT.topic, MirrorEra { since: Timestamp(1), as_primary: None })].into(),
             mirror: "m".to_owned(),
             digest: Some(1),
             forgotten: Vec::new(),
