@@ -240,7 +240,7 @@ fn all_state_moves_to_a_standby_and_back_twice() {
         from.command("schema register t-value - --format avro").input(r#""string""#).run().ok();
         from.ok(&format!("group configure g --filter header.round={round}"));
         from.ok(&format!("group reset-offsets g --topic t --to-offset {} --execute", 5 - round));
-        from.ok(&format!("queue configure q --max-deliveries {}", 10 + round));
+        from.ok(&format!("queue configure q --deliveries {}", 10 + round));
         from.ok(&format!("delayed reschedule t kept --delay {}h", 2 + round));
         from.write(&format!("t --delay 1h --delay-id passing-{round}"), "passing\n");
         if round > 0 {

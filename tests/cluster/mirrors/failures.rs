@@ -41,7 +41,8 @@ fn m16_m18_a_frozen_source_is_reported_and_delays_neither_a_stop_nor_a_failover(
     copy.dev.stop();
     copy.dev.restart();
     let promoted = copy.json("mirror promote m --force")["topics"][0].take();
-    assert!(promoted["lag"].is_null() && promoted["lag_ms"].is_null(), "it has had no contact: {promoted}");
+    assert!(promoted["lag"].is_null(), "it has had no contact: {promoted}");
+    assert!(promoted["lag_ms"].as_i64() > Some(1_000), "the time counts on after the restart: {promoted}");
     copy.write("t", "1\n");
     assert_eq!(read(&copy, "t"), numbers(0..2));
 }

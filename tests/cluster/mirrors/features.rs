@@ -61,10 +61,9 @@ fn a_message_id_of_the_source_is_a_duplicate_after_a_switchover() {
     }
 }
 
-/// Forwards a connection to Kafka's port, and misspells the setting that fences a topic in each request. So the
-/// server seems to lack it, as Kafka does.
+/// Forwards a connection to Kafka's port, and misspells the setting that fences a topic and the mirror's client id in
+/// each request. So the server seems to lack the fence and gRPC, as Kafka does.
 async fn forward_without_fence(client: TcpStream, server: String) -> std::io::Result<()> {
-    const SETTING: &[u8] = b"mirror.replaced.by";
     let (mut requests, mut to_client) = client.into_split();
     let (mut responses, mut to_server) = TcpStream::connect(server).await?.into_split();
     tokio::spawn(async move { tokio::io::copy(&mut responses, &mut to_client).await });
@@ -72,8 +71,10 @@ async fn forward_without_fence(client: TcpStream, server: String) -> std::io::Re
         let length = requests.read_u32().await?;
         let mut frame = vec![0; length as usize];
         requests.read_exact(&mut frame).await?;
-        if let Some(at) = frame.windows(SETTING.len()).position(|bytes| bytes == SETTING) {
-            frame[at] = b'x';
+        for word in [&b"mirror.replaced.by"[..], b"thalweg-mirror"] {
+            if let Some(at) = frame.windows(word.len()).position(|bytes| bytes == word) {
+                frame[at] = b'x';
+            }
         }
         to_server.write_all(&[&length.to_be_bytes(), &frame[..]].concat()).await?;
     }

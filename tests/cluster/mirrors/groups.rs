@@ -3,6 +3,11 @@
 use super::{Site, await_committed, await_copy, await_text, commit, committed, numbers, start_cluster};
 use crate::harness::{Api, Commands, Transactional, eventually};
 
+/// Waits until the mirror has copied both the offsets and the state.
+fn await_known_age(copy: &Site) {
+    eventually("the age is known", || copy.json("mirror describe m")["offsets_age_ms"].as_i64());
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn m10_an_offset_waits_for_the_records_that_were_written_before_it() {
@@ -12,6 +17,7 @@ async fn m10_an_offset_waits_for_the_records_that_were_written_before_it() {
     commit(&source, "g", 2);
     let copy = source.mirrored();
     await_committed(&copy, "g", 2);
+    await_known_age(&copy);
 
     let mut producer = Transactional::open(&Api::connect(&source.dev).await, "pipeline").await;
     producer.write("output", 0, &["undecided"]).await.unwrap();
@@ -32,6 +38,7 @@ fn an_offset_waits_for_a_topic_that_cannot_be_copied() {
     commit(&source, "g", 2);
     let copy = source.mirrored();
     await_committed(&copy, "g", 2);
+    await_known_age(&copy);
     let assert_waits = |reason: &str, old: i64| {
         await_text(&copy, "mirror describe m", reason);
         commit(&source, "g", old + 1);
@@ -125,6 +132,7 @@ fn the_offsets_grow_old_while_the_source_cannot_tell_them() {
     let brokers = source.json("broker list");
     copy.ok(&format!("mirror create m --from {}", brokers[0]["kafka_endpoints"][0].as_str().unwrap()));
     await_committed(&copy, "g", 0);
+    await_known_age(&copy);
     source.coordinator(1).kill();
     eventually("the offsets are old", || {
         (copy.json("mirror describe m")["offsets_age_ms"].as_i64() > Some(12_000)).then_some(())

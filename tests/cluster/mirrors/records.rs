@@ -188,15 +188,12 @@ fn records_keep_their_age_whatever_their_timestamps_are() {
     File::options().write(true).open(segment).unwrap().set_modified(written).unwrap();
     source.dev.restart();
 
-    let mut copy = source.mirrored();
+    let copy = source.mirrored();
     copy.ok("mirror promote m");
     assert_eq!(read(&copy, "t"), "x\n");
     for topic in ["t", "recent"] {
         copy.ok(&format!("topic alter {topic} -c retention.ms=10h"));
     }
-    // A start applies the retention at once.
-    copy.dev.stop();
-    copy.dev.restart();
     eventually("the old record has expired", || read(&copy, "t").is_empty().then_some(()));
     assert_eq!(read(&copy, "recent"), "x\n");
 }

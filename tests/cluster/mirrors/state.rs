@@ -16,7 +16,7 @@ fn deletions_and_resets_follow_and_what_is_only_here_stays() {
     source.write("t", "first\nsecond\n");
     commit(&source, "gone-group", 1);
     source.ok("group configure unstarted --filter value=first");
-    source.ok("queue configure gone-unused --max-deliveries 3");
+    source.ok("queue configure gone-unused --deliveries 3");
     for queue in ["gone-queue", "reset"] {
         source.ok(&format!("queue work {queue} t --until-end"));
     }
@@ -28,7 +28,7 @@ fn deletions_and_resets_follow_and_what_is_only_here_stays() {
     await_text(&copy, "group configure unstarted", "value=first");
     commit(&copy, "own-group", 1);
     copy.ok("queue work own-queue t -n 1");
-    copy.ok("queue configure own-unused --max-deliveries 3");
+    copy.ok("queue configure own-unused --deliveries 3");
     copy.command("delayed cancel t gone-record").run().refused(&["read-only"]);
 
     source.ok("group delete gone-group");
@@ -76,12 +76,12 @@ fn a_failback_keeps_the_delayed_records_that_a_forced_failover_has_missed() {
 fn a_queue_of_a_promoted_topic_keeps_its_settings() {
     let source = Site::with_topic(&[]);
     source.ok("topic create other --partitions 1");
-    source.ok("queue configure q --topic t --topic other --max-deliveries 3");
+    source.ok("queue configure q --topic t --topic other --deliveries 3");
     source.write("other", "job\n");
     let copy = source.mirrored();
     await_copy(&source, &copy, "other");
     copy.ok("mirror promote m --topic t");
-    copy.ok("queue configure q --max-deliveries 7");
+    copy.ok("queue configure q --deliveries 7");
     source.ok("queue work q other -n 1");
     await_text(&copy, "mirror describe m", "queue q keeps its own settings");
     await_text(&copy, "queue describe q -o json", r#""start_offset":1"#);

@@ -175,8 +175,12 @@ async fn promote(global: &Global, admin: &Admin, args: PromoteArgs) -> Result<()
     // After a part of a forced failover, the brokers no longer know the lag and the problems of its topics.
     let first = response.topics.clone();
     let first_notes = response.notes.clone();
+    let mut shown = String::new();
     while !response.waiting_for.is_empty() && !dry_run && begun.elapsed() < wait {
-        eprintln!("waiting: {}", response.waiting_for);
+        if shown != response.waiting_for {
+            eprintln!("waiting: {}", response.waiting_for);
+            shown.clone_from(&response.waiting_for);
+        }
         tokio::time::sleep(PROMOTE_PAUSE).await;
         response = admin.promote_mirror(&request).await.map_err(promotion_error)?;
     }

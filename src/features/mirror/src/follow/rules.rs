@@ -98,7 +98,7 @@ async fn apply(link: Link<'_>, view: &View, acls: Vec<Acl>) -> Result<Findings, 
         wanted.retain(|rule| rule.deny);
     }
     let Some(mirror) = image.mirrors().get(link.name) else { return Ok(findings) };
-    if link.spec.is_failback && link.spec.copies_rules && findings.problems.is_empty() {
+    if link.spec.is_failback && findings.problems.is_empty() {
         remove_revoked(link, &of_source, &copied, &own).await?;
     }
     let added = wanted.iter().filter(|rule| !image.access().rules().contains(rule)).map(|rule| (true, rule));
@@ -180,6 +180,7 @@ fn grants_as_much(one: &AccessRule, other: &AccessRule, topic: &str) -> bool {
 }
 
 /// Takes from the users of a former primary the permissions on the copied topics that they lack at its successor.
+/// Also lifts the denials for single topics that the successor has got and removed.
 /// The mirror has not added these rules, because they are from before the switch.
 async fn remove_revoked(
     link: Link<'_>,
@@ -198,7 +199,8 @@ async fn remove_revoked(
         let is_allowed_at_source = |topic: &str| {
             allowed.get(&rule.principal).into_iter().flatten().any(|other| grants_as_much(other, rule, topic))
         };
-        !rule.deny
+        link.spec.copies_rules
+            && !rule.deny
             && !mirror.rules.contains(rule)
             && copied
                 .iter()
@@ -206,7 +208,18 @@ async fn remove_revoked(
             && !own.iter().any(|topic| selects(topic) && !is_reserved(topic))
             && !mirror.promoted.iter().any(|topic| selects(topic.as_str()))
     };
-    let revoked = Vec::from_iter(image.access().rules().iter().filter(is_revoked));
+    let denials = BTreeSet::from_iter(of_source.iter().filter(|rule| rule.deny));
+    let is_lifted = |rule: &AccessRule| {
+        let origin = image.topic(&rule.name).and_then(|topic| topic.unpromoted_mirror());
+        let fork = origin.filter(|origin| origin.mirror == link.name).and_then(|origin| origin.fork.as_ref());
+        rule.deny
+            && (rule.resource_type, rule.pattern_type) == (ResourceType::Topic, PatternType::Literal)
+            && fork.is_some_and(|fork| !fork.moved_state.is_unknown())
+            && !mirror.rules.contains(rule)
+            && !denials.contains(rule)
+    };
+    let revoked =
+        Vec::from_iter(image.access().rules().iter().filter(|rule| is_revoked(rule) || is_lifted(rule)));
     for some in revoked.chunks(MAX_ACCESS_CHANGES) {
         let changes = some.iter().cloned().map(AccessChange::RemoveRule).collect();
         let version = link.mirrors.local.controller.change_access(changes, CHANGE_TIME).await?;

@@ -84,6 +84,8 @@ pub(super) async fn promote(
     let view = fence_all(link, view, &fenceable, true).await?;
     let carries_state = state::is_carried(link, &view.address).await?;
     let has_all_topics = selection.is_all();
+    let stable = read_ends(link, &view, &topics, Bound::StableEnd).await?;
+    let open = stable.first_below(&first_ends);
     if carries_state {
         let round =
             state::Round { link, address: &view.address, topics: &topics, is_final: false, has_all_topics };
@@ -92,15 +94,15 @@ pub(super) async fn promote(
         if let Some(problem) = before.problems.iter().find(|problem| problem.starts_with(state::SUBJECT)) {
             return Err(Problem::transient(problem));
         }
-        if before.offsets_age_ms.is_none() && has_all_topics && !topics.is_empty() && !is_dry_run {
+        // An open transaction or a topic that is not promoted can hold up the first import for long.
+        let comes_soon = open.is_none() && has_all_topics && !topics.is_empty();
+        if before.offsets_age_ms.is_none() && comes_soon && !is_dry_run {
             let first_copy = || "the first copy of the groups and queues".to_owned();
             return Err(Problem::transient(before.problems.first().cloned().unwrap_or_else(first_copy)));
         }
     }
     response.notes.push(what_stays_behind(link, carries_state, !fenceable.is_empty()));
     if is_dry_run {
-        let stable = read_ends(link, &view, &topics, Bound::StableEnd).await?;
-        let open = stable.first_below(&first_ends);
         response.notes.extend(
             open.map(|name| format!("a transaction is open in topic {name}; a promotion waits for it")),
         );
