@@ -105,7 +105,7 @@ fn m11_a_queue_whose_workers_have_moved_runs_no_job_again() {
     await_copy(&source, &copy, "t");
     await_text(&copy, "queue list", "q");
     assert_eq!(copy.ok("queue work q t --until-end"), "second\n");
-    assert!(copy.ok("mirror promote m").contains("queue q keeps its own offsets"));
+    assert!(copy.ok("mirror promote m").contains("queue q keeps its own offsets and dead jobs"));
     assert_eq!(copy.ok("queue work q t --until-end"), "");
 }
 

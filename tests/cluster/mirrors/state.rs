@@ -63,6 +63,7 @@ fn a_failback_keeps_the_delayed_records_that_a_forced_failover_has_missed() {
 
     first.ok(&format!("mirror failback back --from {}", second.kafka));
     await_text(&first, "delayed list t --id missed -o json", r#""undeliverable":true"#);
+    await_text(&first, "cluster health", "has set 1 delayed records aside");
     second.ok("delayed reschedule t copied --delay 0s");
     await_text(&first, "consume t --from-beginning --until-end", "copied");
     first.ok("mirror promote back");
@@ -145,4 +146,34 @@ fn mirrors_in_opposite_directions_keep_no_removed_denial_for_each_other() {
     assert!(!await_text(&first, "acl list", "other-user").contains("analyst"));
     second.ok("mirror resume m");
     await_absent(&second, "acl list", "analyst");
+}
+
+#[test]
+#[ignore = "slow"]
+fn every_kind_of_rule_and_the_members_of_roles_are_equal_after_a_switch_back() {
+    let first = Site::with_topic(&[]);
+    let rules =
+        ["ann read group:g", "ann alter cluster", "ann operate cluster --deny", "role:temp read t --deny"];
+    for rule in rules {
+        first.ok(&format!("acl add {rule}"));
+    }
+    first.ok("role grant temp ann");
+    first.ok("role grant temp bob");
+    let without_acls = first.mirrored();
+    let denials = await_text(&without_acls, "acl list", "deny user:bob read");
+    assert!(denials.contains("operate") && !denials.contains("allow"), "{denials}");
+    drop(without_acls);
+
+    let second = Site::start();
+    second.ok(&format!("mirror create m --from {} --acls", first.kafka));
+    second.ok("mirror promote m");
+    let access = |site: &Site| (site.ok("acl list"), site.ok("role list"));
+    assert_eq!(access(&second), access(&first));
+    for rule in &rules[..3] {
+        second.ok(&format!("acl remove {rule}"));
+    }
+    second.ok("role revoke temp bob");
+    first.ok(&format!("mirror failback back --from {} --acls", second.kafka));
+    first.ok("mirror promote back");
+    assert_eq!(access(&first), access(&second));
 }

@@ -4,7 +4,8 @@ use super::command::{BrokerRef, Command, CoordinatorRef, FinalizeFeatureLevel, R
 use super::image::MetadataImage;
 use super::mirror::{MirrorChange, MirrorCommand, SOURCE_BROKERS_LEVEL};
 use thalweg_types::feature_level::{
-    BALANCER_LEVEL, FEATURE_LEVEL, HISTORY_LEVEL, MIN_SERVING_LEVEL, OLDEST_FEATURE_LEVEL,
+    BALANCER_LEVEL, FEATURE_LEVEL, HISTORY_LEVEL, MIN_SERVING_LEVEL, MIRRORED_STATE_LEVEL,
+    OLDEST_FEATURE_LEVEL,
 };
 use thalweg_types::{ErrorCode, Refusal};
 
@@ -39,6 +40,9 @@ impl Command {
             | Command::BeginCoordinatorShutdown(_) => OLDEST_FEATURE_LEVEL,
             // This command comes before the raise, so that brokers notice controllers that were restored.
             Command::BeginLeadership(_) => HISTORY_LEVEL,
+            Command::Mirror(MirrorCommand { change: MirrorChange::Members { .. }, .. }) => {
+                MIRRORED_STATE_LEVEL
+            }
             Command::Mirror(MirrorCommand { change: MirrorChange::SetSourceBrokers(_), .. }) => {
                 SOURCE_BROKERS_LEVEL
             }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::Arc;
-use thalweg_types::access::AccessRule;
+use thalweg_types::access::{AccessRule, RoleMember};
 use thalweg_types::config::Overrides;
 use thalweg_types::successor::{MirrorEra, MovedState, REPLACED_BY, Successor};
 use thalweg_types::{LeaderEpoch, Offset, PartitionId, ProducerId, Timestamp, TopicId, TopicName};
@@ -93,6 +93,9 @@ pub struct Mirror {
     pub promoted: Arc<BTreeSet<TopicName>>,
     /// The access rules that it has added.
     pub rules: Arc<BTreeSet<AccessRule>>,
+    /// The memberships in roles that it has added.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub members: Arc<BTreeSet<RoleMember>>,
     /// The addresses that the source has last advertised. They lead to it when its first brokers have been replaced.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub source_brokers: Vec<String>,
@@ -308,6 +311,13 @@ pub enum MirrorChange {
     },
     /// Notes the addresses that the source advertises.
     SetSourceBrokers(Vec<String>),
+    /// Adds and removes members of roles.
+    Members {
+        /// Memberships at the source.
+        added: Vec<RoleMember>,
+        /// Memberships that the mirror has added, and that the source no longer has.
+        removed: Vec<RoleMember>,
+    },
 }
 
 /// A change of one topic of a mirror.

@@ -4,6 +4,7 @@ use crate::TopicCopy;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use thalweg_proto::ApiError;
+use thalweg_types::TopicId;
 
 /// The mirror topics whose state is replaced.
 #[derive(Debug, Clone, Copy)]
@@ -37,6 +38,8 @@ pub struct Replaced {
     pub errors: Vec<ApiError>,
     /// Sentences about what this cluster keeps on purpose.
     pub notes: Vec<String>,
+    /// Sentences about topics that an operator must see, also after the next round.
+    pub warnings: Vec<(TopicId, String)>,
 }
 
 impl FromIterator<Result<Vec<String>, ApiError>> for Replaced {

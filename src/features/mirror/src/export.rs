@@ -16,7 +16,7 @@ use thalweg_proto::internal::v1::{
     ExportRulesRequest, ExportRulesResponse, ExportStateRequest, ExportStateResponse,
 };
 use thalweg_state_transfer::{LiveCut, Parts, StateKind, TopicCopy, encode_part};
-use thalweg_types::access::{AccessRule, Operation, Resource, ResourceType};
+use thalweg_types::access::{AccessRule, Operation, Resource, ResourceType, RoleMember};
 use thalweg_types::{ErrorCode, Offset, TopicId};
 use tokio::sync::mpsc;
 
@@ -124,7 +124,7 @@ fn exported_topic(image: &MetadataImage, access: &Access, id: &[u8]) -> Result<T
     })
 }
 
-/// The access rules, and the members of the roles to which they deny something. Nobody needs a permission to learn that
+/// The access rules, and the members of roles. Nobody needs a permission to learn that
 /// no rule denies anything.
 pub async fn rules(
     mirrors: &Mirrors,
@@ -148,7 +148,8 @@ pub async fn rules(
     if !request.only_denials || !rules.is_empty() {
         access.check(Operation::Describe, Resource::CLUSTER)?;
     }
-    let denied = BTreeSet::from_iter(rules.iter().filter(|rule| rule.deny).map(|rule| &rule.principal));
-    let members = Vec::from_iter(image.access().members().filter(|member| denied.contains(&member.role)));
+    let named = BTreeSet::from_iter(rules.iter().map(|rule| &rule.principal));
+    let is_wanted = |member: &RoleMember| !request.only_denials || named.contains(&member.role);
+    let members = Vec::from_iter(image.access().members().filter(is_wanted));
     Ok(ExportRulesResponse { rules_and_members: encode_part(&(&rules, members)) })
 }

@@ -475,16 +475,10 @@ pub fn all(name: &str) -> Vec<Call> {
     {
         calls.push(Call { needs_super_user: true, ..call("BackupService", method, alter, empty()) });
     }
-    for method in [
-        "CreateMirror",
-        "AlterMirror",
-        "DescribeMirrors",
-        "PromoteMirror",
-        "RecopyMirrorTopic",
-        "DeleteMirror",
-    ] {
+    for method in ["CreateMirror", "AlterMirror", "PromoteMirror", "RecopyMirrorTopic", "DeleteMirror"] {
         calls.push(Call { needs_super_user: true, ..call("MirrorService", method, alter, empty()) });
     }
+    calls.push(call("MirrorService", "DescribeMirrors", &[(Describe, Cluster)], empty()));
     let operate = &[(Operate, Cluster)];
     for method in ["ElectLeaders", "ReassignPartitions", "UnregisterCoordinator", "AlterBalancer"] {
         calls.push(call("AdminService", method, operate, empty()));

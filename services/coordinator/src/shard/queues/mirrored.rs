@@ -28,6 +28,8 @@ impl Shard {
         let value = own.unwrap_or(&Queue::default()).mirrored_value(&part, self.queues.partition_room())?;
         let keeps_settings = part.has_other_settings(&value);
         self.open_queue(&[], client, cx)?;
+        // The queue must know that its topics have become mirrors before it gets their dead jobs.
+        self.queue_follows_topics(cx);
         let mut is_unused = false;
         let reply = self.in_queue(cx, |entry, time| {
             let keeps_progress = entry.queue.mirror(&part, value, time);

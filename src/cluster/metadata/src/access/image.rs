@@ -84,6 +84,11 @@ impl AccessImage {
         self.roles.get(principal).into_iter().flat_map(|roles| roles.iter())
     }
 
+    /// Whether a caller has a role.
+    pub fn has_member(&self, member: &RoleMember) -> bool {
+        self.roles_of(member.principal.as_str()).any(|role| *role == member.role)
+    }
+
     /// All memberships in roles, ordered by member.
     pub fn members(&self) -> impl Iterator<Item = RoleMember> + '_ {
         self.roles.iter().flat_map(|(principal, roles)| {

@@ -10,7 +10,7 @@ use crate::mirror::{
     MAX_MIRRORS, Mirror, MirrorChange, MirrorCommand, MirrorSpec, Pause, Phase, TopicMirror,
 };
 use std::sync::Arc;
-use thalweg_types::access::{AccessChange, AccessRule};
+use thalweg_types::access::{AccessChange, AccessRule, RoleMember};
 use thalweg_types::{ErrorCode, Refusal, TopicName};
 
 /// The longest name of a mirror, in bytes.
@@ -56,6 +56,7 @@ fn apply(image: &mut MetadataImage, name: &str, change: &MirrorChange) -> Result
             changes.iter().try_for_each(|(id, change)| topics::change(image, name, *id, change))?;
         }
         MirrorChange::Rules { added, removed } => change_rules(image, name, added, removed)?,
+        MirrorChange::Members { added, removed } => change_members(image, name, added, removed)?,
         MirrorChange::SetSourceBrokers(addresses) => {
             existing(image, name)?.source_brokers.clone_from(addresses)
         }
@@ -86,6 +87,7 @@ fn create(image: &mut MetadataImage, name: &str, spec: &Arc<MirrorSpec>) -> Resu
         is_promoted: false,
         promoted: Arc::default(),
         rules: Arc::default(),
+        members: Arc::default(),
         source_brokers: Vec::new(),
     };
     Arc::make_mut(&mut image.mirrors).mirrors.insert(name.to_owned(), Arc::new(mirror));
@@ -130,6 +132,27 @@ fn change_rules(
     for rule in added {
         own.insert(rule.clone());
         changes.push(AccessChange::AddRule(rule.clone()));
+    }
+    image.access.change(image.version, &changes)
+}
+
+fn change_members(
+    image: &mut MetadataImage,
+    name: &str,
+    added: &[RoleMember],
+    removed: &[RoleMember],
+) -> Result<(), Refusal> {
+    let added = Vec::from_iter(added.iter().filter(|member| !image.access.has_member(member)));
+    let own = Arc::make_mut(&mut active(image, name)?.members);
+    let mut changes = Vec::new();
+    for member in removed {
+        if own.remove(member) {
+            changes.push(AccessChange::RemoveMember(member.clone()));
+        }
+    }
+    for member in added {
+        own.insert(member.clone());
+        changes.push(AccessChange::AddMember(member.clone()));
     }
     image.access.change(image.version, &changes)
 }

@@ -147,6 +147,11 @@ impl Difference {
         Ok(bytes)
     }
 
+    /// The number of records that the writes set aside, after the last part.
+    pub fn records_to_set_aside(&self) -> usize {
+        self.records.values().filter(|own| own.may_be_only_copy).count()
+    }
+
     fn take_record(&mut self, due: Timestamp, hash: u64) -> Option<(Place, OwnRecord)> {
         let equal = (due, hash, Offset::ZERO)..=(due, hash, Offset(i64::MAX));
         let ((_, _, offset), own) = self.records.extract_if(equal, |_, _| true).next()?;

@@ -136,6 +136,17 @@ impl Replacement for MirroredRecords<'_> {
     {
         Box::pin(async move {
             let Differences(all) = std::mem::take(&mut self.differences);
+            let mut set_aside = BTreeMap::<TopicId, usize>::new();
+            for (target, difference) in &all {
+                *set_aside.entry(target.topic_id).or_default() += difference.records_to_set_aside();
+            }
+            let warning = |(topic, count): (TopicId, usize)| {
+                let text = format!(
+                    "the failback has set {count} delayed records aside that the source lacks; it may never have got \
+                     them; `thalweg delayed list` shows them as undeliverable"
+                );
+                (count > 0).then_some((topic, text))
+            };
             let writes =
                 Vec::from_iter(all.into_iter().map(|(target, difference)| self.write(target, difference)));
             let mut results: Vec<_> =
@@ -146,7 +157,10 @@ impl Replacement for MirroredRecords<'_> {
                     "more delayed records are to be copied",
                 )));
             }
-            results.into_iter().collect()
+            Replaced {
+                warnings: set_aside.into_iter().filter_map(warning).collect(),
+                ..results.into_iter().collect()
+            }
         })
     }
 }

@@ -5,6 +5,7 @@ mod failback;
 pub mod groups;
 mod own_groups;
 pub mod promoted;
+mod revoked;
 pub mod rules;
 pub mod schemas;
 pub mod state;

@@ -1,7 +1,6 @@
 //! Follows the source's access rules.
 
-use super::{Link, failback, state};
-use crate::CHANGE_TIME;
+use super::{Link, failback, revoked, state};
 use crate::problem::{Findings, Problem};
 use crate::source::View;
 use crate::spec::{matches_all, wants_topic};
@@ -10,57 +9,86 @@ use thalweg_kafka::source::{self as wire, Acl, Code};
 use thalweg_metadata::mirror::{Mirror, MirrorChange, MirrorSpec};
 use thalweg_proto::internal::v1::ExportRulesRequest;
 use thalweg_types::access::{
-    AccessChange, AccessRule, MAX_ACCESS_CHANGES, MAX_RULES, Operation, PatternType, Resource, ResourceType,
+    AccessRule, MAX_ACCESS_CHANGES, MAX_RULES, Operation, PatternType, Resource, ResourceType, RoleMember,
 };
 use thalweg_types::internal_topics::is_reserved;
-use tokio::time::Instant;
 
 /// Adds the source's rules, and removes those that the mirror has added and the source no longer has. A mirror that does
 /// not copy rules still copies those of a Thalweg source that deny.
 pub async fn copy(link: Link<'_>, view: &View) -> Result<Findings, Problem> {
     let copied = async {
         match read(link, view).await? {
-            Some(acls) => apply(link, view, acls).await,
+            Some(access) => apply(link, view, access).await,
             None => Ok(Findings::default()),
         }
     };
     copied.await.map_err(|problem| problem.about("access rules"))
 }
 
-/// The rules of the source. `None` if the mirror follows none.
-async fn read(link: Link<'_>, view: &View) -> Result<Option<Vec<Acl>>, Problem> {
+/// The access rules of the source.
+struct SourceRules {
+    acls: Vec<Acl>,
+    /// The members of its roles, if the mirror follows them.
+    members: Option<BTreeSet<RoleMember>>,
+}
+
+/// Whether a mirror from Thalweg copies the members of roles. In a mirror of some topics, a membership would also grant
+/// what this cluster allows to the role.
+pub fn copies_members(spec: &MirrorSpec) -> bool {
+    spec.copies_rules && matches_all(&spec.topics) && spec.excluded_topics.is_empty()
+}
+
+/// `None` if the mirror follows no rules.
+async fn read(link: Link<'_>, view: &View) -> Result<Option<SourceRules>, Problem> {
     if state::is_carried(link, &view.address).await? {
         let cluster_id = link.image().cluster_id().map(|id| id.0.to_string()).unwrap_or_default();
         let request = ExportRulesRequest { only_denials: !link.spec.copies_rules, cluster_id };
         let (mut rules, members) = link.source.export_rules(&view.address, request).await?;
-        // A membership would also grant what this cluster allows to the role.
-        let mut of_members = Vec::new();
-        for rule in rules.iter().filter(|rule| rule.deny && rule.principal.role_name().is_some()) {
-            let of_role = members.iter().filter(|member| member.role == rule.principal);
-            of_members.extend(
-                of_role.map(|member| AccessRule { principal: member.principal.clone(), ..rule.clone() }),
-            );
-            if of_members.len() > MAX_RULES {
-                return Err(Problem::permanent(
-                    "the rules that deny something to roles have too many members",
-                ));
-            }
+        if !copies_members(link.spec) {
+            rules.extend(denials_for_members(link, &rules, &members)?);
         }
-        rules.append(&mut of_members);
-        return Ok(Some(
-            rules.into_iter().map(|rule| Acl { is_denial: rule.deny, rule: Ok(rule) }).collect(),
-        ));
+        return Ok(Some(SourceRules {
+            acls: rules.into_iter().map(|rule| Acl { is_denial: rule.deny, rule: Ok(rule) }).collect(),
+            members: copies_members(link.spec).then(|| members.into_iter().collect()),
+        }));
     }
     if !link.spec.copies_rules {
         return Ok(None);
     }
     match link.source.call(&view.address, &wire::describe_acls()).await? {
         Err(Code::SECURITY_DISABLED) => Err(Problem::permanent("the source has no access control")),
-        acls => Ok(Some(acls?)),
+        acls => Ok(Some(SourceRules { acls: acls?, members: None })),
     }
 }
 
-async fn apply(link: Link<'_>, view: &View, acls: Vec<Acl>) -> Result<Findings, Problem> {
+/// The denials of roles, for each of the source's members who lacks the role in this cluster.
+fn denials_for_members(
+    link: Link<'_>,
+    rules: &[AccessRule],
+    members: &[RoleMember],
+) -> Result<Vec<AccessRule>, Problem> {
+    let image = link.image();
+    let mut outsiders = BTreeMap::<_, Vec<_>>::new();
+    for member in members.iter().filter(|member| !image.access().has_member(member)) {
+        outsiders.entry(&member.role).or_default().push(&member.principal);
+    }
+    let mut denials = Vec::new();
+    for rule in rules.iter().filter(|rule| rule.deny) {
+        let of_role = outsiders.get(&rule.principal).into_iter().flatten();
+        denials
+            .extend(of_role.map(|principal| AccessRule { principal: (*principal).clone(), ..rule.clone() }));
+        if denials.len() > MAX_RULES {
+            return Err(Problem::permanent("the rules that deny something to roles have too many members"));
+        }
+    }
+    Ok(denials)
+}
+
+async fn apply(
+    link: Link<'_>,
+    view: &View,
+    SourceRules { acls, members }: SourceRules,
+) -> Result<Findings, Problem> {
     let mut findings = Findings::default();
     let mut wanted = BTreeSet::new();
     let mut of_source = Vec::new();
@@ -98,8 +126,17 @@ async fn apply(link: Link<'_>, view: &View, acls: Vec<Acl>) -> Result<Findings, 
         wanted.retain(|rule| rule.deny);
     }
     let Some(mirror) = image.mirrors().get(link.name) else { return Ok(findings) };
-    if link.spec.is_failback && findings.problems.is_empty() {
-        remove_revoked(link, &of_source, &copied, &own).await?;
+    let failback = revoked::Failback { link, of_source: &of_source, copied: &copied, own: &own };
+    let is_failback = link.spec.is_failback && findings.problems.is_empty();
+    if is_failback {
+        findings.notes.extend(failback.revoke_permissions().await?);
+    }
+    // A membership can deny too. So it comes before the rules that allow, and goes after them.
+    let new_members = members.iter().flatten().filter(|member| !image.access().has_member(member));
+    for some in Vec::from_iter(new_members.cloned()).chunks(MAX_ACCESS_CHANGES) {
+        link.mirrors
+            .change(link.name, MirrorChange::Members { added: some.to_vec(), removed: Vec::new() })
+            .await?;
     }
     let added = wanted.iter().filter(|rule| !image.access().rules().contains(rule)).map(|rule| (true, rule));
     // The rules from a time with `--acls` stay, and so do the denials that limit them. A denial for one topic can be
@@ -139,6 +176,15 @@ async fn apply(link: Link<'_>, view: &View, acls: Vec<Acl>) -> Result<Findings, 
             .change(link.name, MirrorChange::Rules { added: rules(true), removed: rules(false) })
             .await?;
     }
+    let old_members = members.iter().flat_map(|members| mirror.members.difference(members));
+    for some in Vec::from_iter(old_members.cloned()).chunks(MAX_ACCESS_CHANGES) {
+        link.mirrors
+            .change(link.name, MirrorChange::Members { added: Vec::new(), removed: some.to_vec() })
+            .await?;
+    }
+    if is_failback {
+        failback.remove_denials_and_members(members.as_ref()).await?;
+    }
     Ok(findings)
 }
 
@@ -162,8 +208,9 @@ fn denials_for_data(
         }
         ResourceType::Topic => matches_all(&spec.topics) || copied.iter().any(selects),
         ResourceType::Subject => spec.copies_schemas,
-        ResourceType::Group => matches_all(&spec.topics),
-        ResourceType::TransactionalId | ResourceType::Cluster => false,
+        ResourceType::Group | ResourceType::TransactionalId | ResourceType::Cluster => {
+            matches_all(&spec.topics)
+        }
     };
     Vec::from_iter(is_kept.then(|| rule.clone()))
 }
@@ -175,60 +222,8 @@ pub fn is_of_promoted_topic(rule: &AccessRule, mirror: &Mirror) -> bool {
 }
 
 /// Whether `one` covers the operation of `other` on a topic.
-fn grants_as_much(one: &AccessRule, other: &AccessRule, topic: &str) -> bool {
+pub(super) fn grants_as_much(one: &AccessRule, other: &AccessRule, topic: &str) -> bool {
     [other.operation, Operation::All].contains(&one.operation) && one.selects(Resource::topic(topic))
-}
-
-/// Takes from the users of a former primary the permissions on the copied topics that they lack at its successor.
-/// Also lifts the denials for single topics that the successor has got and removed.
-/// The mirror has not added these rules, because they are from before the switch.
-async fn remove_revoked(
-    link: Link<'_>,
-    of_source: &[AccessRule],
-    copied: &BTreeSet<&str>,
-    own: &[&str],
-) -> Result<(), Problem> {
-    let image = link.image();
-    let Some(mirror) = image.mirrors().get(link.name) else { return Ok(()) };
-    let mut allowed = BTreeMap::<_, Vec<&AccessRule>>::new();
-    for rule in of_source.iter().filter(|rule| !rule.deny) {
-        allowed.entry(&rule.principal).or_default().push(rule);
-    }
-    let is_revoked = |rule: &AccessRule| {
-        let selects = |topic: &str| rule.selects(Resource::topic(topic));
-        let is_allowed_at_source = |topic: &str| {
-            allowed.get(&rule.principal).into_iter().flatten().any(|other| grants_as_much(other, rule, topic))
-        };
-        link.spec.copies_rules
-            && !rule.deny
-            && !mirror.rules.contains(rule)
-            && copied
-                .iter()
-                .any(|topic| selects(topic) && !is_reserved(topic) && !is_allowed_at_source(topic))
-            && !own.iter().any(|topic| selects(topic) && !is_reserved(topic))
-            && !mirror.promoted.iter().any(|topic| selects(topic.as_str()))
-    };
-    let denials = BTreeSet::from_iter(of_source.iter().filter(|rule| rule.deny));
-    let is_lifted = |rule: &AccessRule| {
-        let origin = image.topic(&rule.name).and_then(|topic| topic.unpromoted_mirror());
-        let fork = origin.filter(|origin| origin.mirror == link.name).and_then(|origin| origin.fork.as_ref());
-        rule.deny
-            && (rule.resource_type, rule.pattern_type) == (ResourceType::Topic, PatternType::Literal)
-            && fork.is_some_and(|fork| !fork.moved_state.is_unknown())
-            && !mirror.rules.contains(rule)
-            && !denials.contains(rule)
-    };
-    let revoked =
-        Vec::from_iter(image.access().rules().iter().filter(|rule| is_revoked(rule) || is_lifted(rule)));
-    for some in revoked.chunks(MAX_ACCESS_CHANGES) {
-        let changes = some.iter().cloned().map(AccessChange::RemoveRule).collect();
-        let version = link.mirrors.local.controller.change_access(changes, CHANGE_TIME).await?;
-        link.mirrors.local.wait_applied(version.get(), Instant::now() + CHANGE_TIME).await?;
-        for rule in some {
-            tracing::info!(mirror = link.name, %rule, "a failback has removed a rule that its source lacks");
-        }
-    }
-    Ok(())
 }
 
 /// The names of the source's topics that the mirror copies, is about to take over, or has promoted.

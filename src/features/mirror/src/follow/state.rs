@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_kafka::source::shown;
 use thalweg_metadata::TopicImage;
+use thalweg_metadata::mirror::TopicChange;
 use thalweg_offset_import::LogEnds;
 use thalweg_proto::internal::v1::{ExportStateRequest, ExportStateResponse};
 use thalweg_state_transfer::{LiveCut, Mirrored, StateKind, TopicCopy};
@@ -141,6 +142,9 @@ impl Round<'_> {
         let mut findings = Findings::default();
         for (_, replacement) in replacements {
             let replaced = replacement.apply(&with_ends).await;
+            let warnings =
+                replaced.warnings.into_iter().map(|(topic, text)| (topic, TopicChange::Warn(text)));
+            findings.ok(mirrors.change_topics(name, warnings.collect()).await.map_err(Problem::from));
             findings
                 .problems
                 .extend(replaced.errors.into_iter().map(|error| Problem::from(error).about(SUBJECT)));

@@ -5,11 +5,11 @@ mod planned;
 
 pub use close::close_here;
 
-use crate::follow::Link;
 use crate::follow::promoted::can_fence;
+use crate::follow::{Link, rules};
 use crate::problem::{Problem, shortened};
 use crate::source::SourceCluster;
-use crate::{Mirrors, describe, find, own_caller, peer};
+use crate::{Mirrors, describe, find, own_caller, peer, spec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +27,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What a forced promotion says about the state that is as old as the group offsets.
 const LOST_STATE: [&str; 2] = [
-    "queues are as old as the group offsets; later jobs run again, and later changes of settings and filters are lost",
+    "queues are as old as the group offsets; later jobs run again, and later changes of settings and filters are lost; \
+     a queue that has begun to read a topic since starts anew there, and skips its jobs if its start is `latest`",
     "delayed records are as old as the group offsets; later ones are still at the source, and those that it has \
      delivered or cancelled since are delivered here",
 ];
@@ -137,11 +138,15 @@ fn check_not_replaced(image: &MetadataImage, name: &str, selection: &Selection<'
 /// The note about what the operator must create in this cluster.
 fn what_stays_behind(link: Link<'_>, carries_state: bool, is_from_thalweg: bool) -> String {
     let mut parts = vec!["users", "quotas"];
-    if is_from_thalweg {
+    if is_from_thalweg && !(carries_state && rules::copies_members(link.spec)) {
         parts.push("the members of roles");
     }
     if !link.spec.copies_rules {
-        parts.push(if carries_state { "access rules that allow" } else { "access rules" });
+        parts.push(match (carries_state, spec::matches_all(&link.spec.topics)) {
+            (true, true) => "access rules that allow",
+            (true, false) => "access rules, except the denials for these topics and for subjects",
+            (false, _) => "access rules",
+        });
     }
     if !link.spec.copies_schemas {
         parts.push("schemas");

@@ -44,7 +44,7 @@ impl SourceCluster {
         Ok(())
     }
 
-    /// The access rules, and the members of the roles to which they deny something.
+    /// The access rules, and the members of roles.
     pub async fn export_rules(
         &self,
         address: &str,

@@ -170,7 +170,7 @@ impl<'a> MirroredQueues<'a> {
         let mut notes = Vec::new();
         if keeps_progress {
             notes.push(format!(
-                "queue {id} keeps its own offsets, because it runs or has come further in this cluster"
+                "queue {id} keeps its own offsets and dead jobs, because it runs or has come further in this cluster"
             ));
         }
         if keeps_settings {
