@@ -165,9 +165,9 @@ async fn s02_every_method_needs_its_rights() {
 
     let checks = cases.iter().zip(&tokens).map(|((_, pattern, broken, number), token)| {
         let (call, absent, cluster) = (&present[*number], &absent[*number], &cluster);
-        async move {
-            let lacks_right = !call.rights.is_empty() && (pattern.is_none() || broken.is_some());
-            let must_refuse = lacks_right || call.needs_super_user;
+        let lacks_right = !call.rights.is_empty() && (pattern.is_none() || broken.is_some());
+        let must_refuse = lacks_right || call.needs_super_user;
+        let check = async move {
             let wait = if must_refuse { TEST_TIMEOUT } else { ALLOWED_WAIT };
             let (refused, refused_absent) =
                 future::join(refusal(cluster, token, call, wait), refusal(cluster, token, absent, wait))
@@ -183,9 +183,14 @@ async fn s02_every_method_needs_its_rights() {
                     assert_eq!(refused.message.replace(EXISTS, ABSENT), absent.message, "{case}");
                 }
             }
-        }
+        };
+        (must_refuse, check)
     });
-    stream::iter(checks).buffer_unordered(64).collect::<Vec<()>>().await;
+    // An allowed call can create the registry. Later reads would wait for a coordinator that this cluster lacks.
+    let (refused, allowed): (Vec<_>, Vec<_>) = checks.partition(|(must_refuse, _)| *must_refuse);
+    for checks in [refused, allowed] {
+        stream::iter(checks).map(|(_, check)| check).buffer_unordered(64).collect::<Vec<()>>().await;
+    }
 }
 
 fn token_of(user: &str, id: u64, changes: &mut Vec<AccessChange>) -> String {
