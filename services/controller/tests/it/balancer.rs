@@ -6,6 +6,7 @@ use std::time::Duration;
 use thalweg_controller::ControllerConfig;
 use thalweg_proto::internal::v1 as wire;
 use thalweg_proto::v1::{self, BalancerState, MoveReason, ObstacleKind};
+use thalweg_types::feature_level::FEATURE_LEVEL;
 use thalweg_types::{BrokerId, ErrorCode};
 
 const GIB: u64 = 1 << 30;
@@ -129,6 +130,10 @@ async fn a_paused_balancer_shows_its_plan_and_starts_it_when_resumed() {
 async fn the_settings_are_checked_and_survive_a_change_of_leader() {
     let mut group = Group::start(&[1, 2, 3]).await;
     let follower = group.followers().await[0];
+    until("the first feature level", || async {
+        (group.image_in_the_end(follower).await.feature_level() == FEATURE_LEVEL).then_some(())
+    })
+    .await;
     set_paused(&group, follower, true).await;
     let throttle = async |group: &Group, throttle_bytes_per_second, reset_throttle| {
         let request = v1::AlterBalancerRequest { paused: None, throttle_bytes_per_second, reset_throttle };

@@ -9,7 +9,8 @@ pub const JOBS: &[Job] = &[
     ("manage mirrors", |job| {
         let source = Site::start();
         source.ok("topic create mirrored --partitions 1");
-        let create = format!("mirror create copy --from {} --schemas=false", source.kafka);
+        // With all groups, the mirror's notes would name the queues of other jobs.
+        let create = format!("mirror create copy --from {} --schemas=false --group first", source.kafka);
         // Each effect is a settled state, so that the next step sees no change that it has not caused.
         job.changes(&create, &[shows("mirror list", r#""state":"mirroring","partitions":1,"lag":0"#)]);
         job.changes("mirror alter copy --group other", &[shows("mirror list", r#""groups":["other"]"#)]);
