@@ -41,13 +41,7 @@ use thalweg_cli_common::global::Global;
 
 /// A message service for the cloud: Kafka's partitioned and replicated log, with a gRPC API
 #[derive(Debug, Parser)]
-#[command(
-    name = "thalweg",
-    version,
-    propagate_version = true,
-    subcommand_required = true,
-    arg_required_else_help = true
-)]
+#[command(name = "thalweg", version, subcommand_required = true, arg_required_else_help = true)]
 #[command(after_help = "Examples:
   thalweg dev                                     start a server on this machine, at 127.0.0.1:9292
   thalweg topic create events --partitions 3
