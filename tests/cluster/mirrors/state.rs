@@ -152,6 +152,7 @@ fn mirrors_in_opposite_directions_keep_no_removed_denial_for_each_other() {
 #[ignore = "slow"]
 fn every_kind_of_rule_and_the_members_of_roles_are_equal_after_a_switch_back() {
     let first = Site::with_topic(&[]);
+    first.ok("topic create short-lived --partitions 1");
     let rules =
         ["ann read group:g", "ann alter cluster", "ann operate cluster --deny", "role:temp read t --deny"];
     for rule in rules {
@@ -173,7 +174,51 @@ fn every_kind_of_rule_and_the_members_of_roles_are_equal_after_a_switch_back() {
         second.ok(&format!("acl remove {rule}"));
     }
     second.ok("role revoke temp bob");
+    second.ok("topic delete short-lived");
     first.ok(&format!("mirror failback back --from {} --acls", second.kafka));
     first.ok("mirror promote back");
     assert_eq!(access(&first), access(&second));
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_change_at_the_source_opens_a_topic_that_it_does_not_have() {
+    let source = Site::with_topic(&[]);
+    source.ok("topic create deleted reused taken --partitions 1");
+    for rule in
+        ["ann read deleted --deny", "role:out read deleted --deny", "role:in read reused", "eve read taken"]
+    {
+        source.ok(&format!("acl add {rule}"));
+    }
+    source.ok("role grant out bob");
+    let copy = Site::start();
+    copy.ok("topic create taken --partitions 1");
+    copy.command(&format!("mirror create m --from {} --acls", source.kafka)).run();
+    await_text(&copy, "topic list", "reused");
+
+    source.ok("topic delete deleted reused");
+    source.ok("acl remove ann read deleted --deny");
+    source.ok("role revoke out bob");
+    source.ok("topic create reused --partitions 1");
+    source.ok("acl add eve read reused");
+    source.ok("role grant in eve");
+    source.ok("acl add last read t");
+    let rules = await_text(&copy, "acl list", "user:last");
+    assert!(rules.contains("deny user:ann") && rules.contains("deny user:bob"), "{rules}");
+    assert!(!rules.contains("eve") && !copy.ok("role list").contains("eve"), "{rules}");
+    await_text(&copy, "mirror describe m", "it would open topic reused");
+
+    copy.ok("topic delete deleted reused taken");
+    let access = |site: &Site| (site.ok("acl list"), site.ok("role list"));
+    eventually("the rules and roles are equal", || (access(&copy) == access(&source)).then_some(()));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_second_standby_reports_that_its_source_was_replaced() {
+    let source = Site::with_topic(&[]);
+    let (promoted, other) = (source.mirrored(), source.mirrored());
+    await_copy(&source, &other, "t");
+    promoted.ok("mirror promote m");
+    await_text(&other, "mirror describe m", "has replaced its source");
 }

@@ -77,6 +77,7 @@ fn both_clusters_register_schemas_under_different_ids_while_topics_move_one_by_o
     source.ok("topic create stays --partitions 1");
     let copy = source.mirrored();
     await_copy(&source, &copy, "t");
+    assert_ne!(register(&copy, "here", r#""long""#), register(&source, "there", r#""float""#));
     copy.ok("mirror promote m --topic t");
     assert_ne!(register(&copy, "t-value", r#""int""#), register(&source, "stays-value", r#""string""#));
     source.write("stays --encode", "\"text\"\n");

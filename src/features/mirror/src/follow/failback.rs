@@ -34,6 +34,10 @@ pub fn check(link: Link<'_>, own: &TopicImage, source: &SourceTopic) -> Result<(
         (false, true) if successor.is_some_and(|one| one.cluster != link.spec.source_cluster) => {
             "it is not copied, because a third cluster has fenced it; fail back from that one, or delete the topic here"
         }
+        (false, true) if successor.is_some() => {
+            "it is not copied, because the source has deleted its successor, and has created another topic with its \
+             name; delete the topic here"
+        }
         (false, true) => {
             "it is not copied, because the source has not fenced the topic with its name here; see `thalweg mirror \
              describe` there, or exclude it"

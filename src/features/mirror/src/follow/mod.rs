@@ -3,6 +3,7 @@
 pub mod ends;
 mod failback;
 pub mod groups;
+mod orphans;
 mod own_groups;
 pub mod promoted;
 mod revoked;

@@ -2,10 +2,11 @@
 //! they are from before the switch.
 
 use super::Link;
+use super::orphans::Orphans;
 use super::rules::grants_as_much;
 use crate::CHANGE_TIME;
 use crate::problem::Problem;
-use crate::spec::matches_all;
+use crate::spec::{matches_all, wants_topic};
 use std::collections::{BTreeMap, BTreeSet};
 use thalweg_metadata::MetadataImage;
 use thalweg_metadata::mirror::Fork;
@@ -27,8 +28,12 @@ pub struct Failback<'a> {
 }
 
 impl Failback<'_> {
-    /// Takes the permissions away that users lack at the source. Returns notes about those that it must leave.
-    pub async fn revoke_permissions(&self) -> Result<Vec<String>, Problem> {
+    /// Takes the permissions away that users lack at the source. Returns notes about those that it must leave,
+    /// also for the memberships that are not among the source's `members`.
+    pub async fn revoke_permissions(
+        &self,
+        members: Option<&BTreeSet<RoleMember>>,
+    ) -> Result<Vec<String>, Problem> {
         let image = self.link.image();
         let Some(mirror) = image.mirrors().get(self.link.name).filter(|_| self.link.spec.copies_rules) else {
             return Ok(Vec::new());
@@ -56,14 +61,19 @@ impl Failback<'_> {
         for rule in self.only_here(&image).filter(|rule| !rule.deny) {
             if is_whole || is_revoked(&rule) {
                 changes.push(AccessChange::RemoveRule(rule));
-            } else if rule.resource_type != ResourceType::Topic {
+            } else if rule.resource_type != ResourceType::Topic
+                || self.copied.iter().any(|topic| rule.selects(Resource::topic(topic)))
+            {
                 kept += 1;
             }
         }
         self.change(changes).await?;
+        if let Some(members) = members.filter(|_| !is_whole) {
+            kept += image.access().members().filter(|member| !members.contains(member)).count();
+        }
         let note = format!(
-            "{kept} rules that the source lacks allow something on groups, subjects, transactional ids or the cluster; \
-             they stay, because this cluster has topics of its own"
+            "this cluster has {kept} permissions and memberships that the source lacks, and that may apply to what is \
+             copied; they stay, because it has topics of its own. Compare `thalweg acl list` and `thalweg role list`"
         );
         Ok(Vec::from_iter((kept > 0).then_some(note)))
     }
@@ -72,6 +82,7 @@ impl Failback<'_> {
     pub async fn remove_denials_and_members(
         &self,
         members: Option<&BTreeSet<RoleMember>>,
+        orphans: &mut Orphans<'_>,
     ) -> Result<(), Problem> {
         let image = self.link.image();
         let is_whole = self.is_whole(&image);
@@ -86,8 +97,8 @@ impl Failback<'_> {
                 (rule.resource_type, rule.pattern_type) == (ResourceType::Topic, PatternType::Literal);
             rule.deny && (has_got_all || (is_for_topic && moved.contains(rule.name.as_str())))
         };
-        let mut changes =
-            Vec::from_iter(self.only_here(&image).filter(is_lifted).map(AccessChange::RemoveRule));
+        let lifted = self.only_here(&image).filter(|rule| is_lifted(rule) && !orphans.hold_back(rule));
+        let mut changes = Vec::from_iter(lifted.map(AccessChange::RemoveRule));
         if let Some(members) = members.filter(|_| is_whole) {
             let ended = image.access().members().filter(|member| !members.contains(member));
             changes.extend(ended.map(AccessChange::RemoveMember));
@@ -105,8 +116,14 @@ impl Failback<'_> {
 
     /// Whether this cluster is nothing but the standby of its successor.
     fn is_whole(&self, image: &MetadataImage) -> bool {
+        // The successor may have deleted a topic that it had taken over.
+        let has_moved = |name: &str| {
+            let successor = image.topic(name).and_then(|topic| topic.config.replaced_by.as_ref());
+            successor.is_some_and(|one| one.cluster == self.link.spec.source_cluster)
+                && wants_topic(self.link.spec, name)
+        };
         matches_all(&self.link.spec.topics)
-            && self.own.iter().all(|topic| is_reserved(topic))
+            && self.own.iter().all(|topic| is_reserved(topic) || has_moved(topic))
             && image.mirrors().get(self.link.name).is_some_and(|mirror| mirror.promoted.is_empty())
             && self.forks(image).next().is_some()
     }

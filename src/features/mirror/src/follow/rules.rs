@@ -1,5 +1,6 @@
 //! Follows the source's access rules.
 
+use super::orphans::Orphans;
 use super::{Link, failback, revoked, state};
 use crate::problem::{Findings, Problem};
 use crate::source::View;
@@ -126,14 +127,28 @@ async fn apply(
         wanted.retain(|rule| rule.deny);
     }
     let Some(mirror) = image.mirrors().get(link.name) else { return Ok(findings) };
+    let mut orphans = Orphans::find(link).await?;
     let failback = revoked::Failback { link, of_source: &of_source, copied: &copied, own: &own };
     let is_failback = link.spec.is_failback && findings.problems.is_empty();
     if is_failback {
-        findings.notes.extend(failback.revoke_permissions().await?);
+        findings.notes.extend(failback.revoke_permissions(members.as_ref()).await?);
+    }
+    let (waiting_members, new_members): (Vec<_>, Vec<_>) = members
+        .iter()
+        .flatten()
+        .filter(|member| !image.access().has_member(member))
+        .cloned()
+        .partition(|member| orphans.hold_back_member(member));
+    wanted.extend(denials_for_members(link, &of_source, &waiting_members)?);
+    let is_leaving = |member: &RoleMember| {
+        members.as_ref().is_some_and(|members| !members.contains(member))
+            && (is_failback || mirror.members.contains(member))
+    };
+    for member in image.access().members().filter(is_leaving) {
+        wanted.extend(orphans.denials_for_leaving(&member));
     }
     // A membership can deny too. So it comes before the rules that allow, and goes after them.
-    let new_members = members.iter().flatten().filter(|member| !image.access().has_member(member));
-    for some in Vec::from_iter(new_members.cloned()).chunks(MAX_ACCESS_CHANGES) {
+    for some in new_members.chunks(MAX_ACCESS_CHANGES) {
         link.mirrors
             .change(link.name, MirrorChange::Members { added: some.to_vec(), removed: Vec::new() })
             .await?;
@@ -167,6 +182,7 @@ async fn apply(
     changes.retain(|(is_added, rule)| {
         !is_of_promoted_topic(rule, mirror) || (*is_added && replaces_wider(rule))
     });
+    changes.retain(|(is_added, rule)| *is_added == rule.deny || !orphans.hold_back(rule));
     changes.sort_by_key(|(is_added, rule)| *is_added != rule.deny);
     for some in changes.chunks(MAX_ACCESS_CHANGES) {
         let rules = |adds| {
@@ -183,8 +199,9 @@ async fn apply(
             .await?;
     }
     if is_failback {
-        failback.remove_denials_and_members(members.as_ref()).await?;
+        failback.remove_denials_and_members(members.as_ref(), &mut orphans).await?;
     }
+    findings.problems.extend(orphans.into_problems());
     Ok(findings)
 }
 
@@ -228,7 +245,7 @@ pub(super) fn grants_as_much(one: &AccessRule, other: &AccessRule, topic: &str) 
 
 /// The names of the source's topics that the mirror copies, is about to take over, or has promoted.
 /// A local topic can have taken a name.
-fn copied_topics<'a>(link: Link<'_>, view: &'a View) -> BTreeSet<&'a str> {
+pub(super) fn copied_topics<'a>(link: Link<'_>, view: &'a View) -> BTreeSet<&'a str> {
     let image = link.image();
     let promoted = image.mirrors().get(link.name).map(|mirror| &mirror.promoted);
     let is_copied = |name: &&str| match image.topic(name) {

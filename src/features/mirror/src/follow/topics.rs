@@ -14,7 +14,7 @@ use thalweg_metadata::mirror::{COPIED_SETTINGS, MirrorChange, Phase, TopicChange
 use thalweg_types::config::{
     self, ConfigKey, OTHER_NAMES, Overrides, SchemaValidation, SubjectStrategy, TopicConfig,
 };
-use thalweg_types::successor::REPLACED_BY;
+use thalweg_types::successor::{REPLACED_BY, Successor};
 use thalweg_types::{ErrorCode, Offset, TopicId, TopicName};
 
 /// How many topics are created or changed at the same time.
@@ -216,10 +216,17 @@ pub async fn copy_settings(link: Link<'_>, view: &View) -> Findings {
         Vec::from_iter(topics.map(|(topic, _)| topic).filter(|topic| source_of(topic, view).is_ok()));
     let all =
         read_settings(link, view, &Vec::from_iter(topics.iter().map(|topic| topic.name.as_str()))).await;
+    let cluster = image.cluster_id().map(|id| id.0.to_string()).unwrap_or_default();
     let mut findings = Findings::default();
     for (topic, settings) in topics.into_iter().zip(all) {
         let about = |problem: Problem| problem.about(format_args!("the settings of topic {}", topic.name));
         let Some(settings) = findings.ok(settings.map_err(about)) else { continue };
+        if let Some(other) = Successor::parse(settings.replaced_by()).filter(|one| one.cluster != cluster) {
+            findings.problems.push(Problem::permanent(format!(
+                "topic {} gets no new records, because cluster {} has replaced its source",
+                topic.name, other.cluster
+            )));
+        }
         let (wanted, refused) = settings.copied(link);
         findings
             .notes

@@ -26,11 +26,13 @@ const WAIT_TIME: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What a forced promotion says about the state that is as old as the group offsets.
-const LOST_STATE: [&str; 2] = [
+const LOST_STATE: [&str; 3] = [
     "queues are as old as the group offsets; later jobs run again, and later changes of settings and filters are lost; \
      a queue that has begun to read a topic since starts anew there, and skips its jobs if its start is `latest`",
     "delayed records are as old as the group offsets; later ones are still at the source, and those that it has \
      delivered or cancelled since are delivered here",
+    "schemas, access rules and roles are the last copied ones; repeat later changes, above all those that took rights \
+     away, because a failback with --acls undoes them at the source too",
 ];
 
 /// The closed partitions of each topic, by index.

@@ -122,7 +122,8 @@ impl Schemas {
     ) -> CallFuture<'a, (v1::RegisterSchemaResponse, Charge)> {
         Box::pin(async move {
             check_size(request.schema.as_ref())?;
-            self.change(caller, request, Registry::register).await
+            let rule = if self.has_source() { Registry::register_beside_source } else { Registry::register };
+            self.change(caller, request, rule).await
         })
     }
 

@@ -15,6 +15,12 @@ impl Schemas {
         })
     }
 
+    /// Whether a mirror still copies the schemas of another cluster.
+    pub(crate) fn has_source(&self) -> bool {
+        let image = self.context.metadata.snapshot();
+        image.mirrors().iter().any(|(_, mirror)| mirror.spec.copies_schemas && !mirror.is_promoted)
+    }
+
     /// Keeps new schemas from getting the ids that a source may have used after its last copy.
     pub fn skip_uncopied_ids<'a>(&'a self, caller: &'a Caller) -> CallFuture<'a, ()> {
         Box::pin(async move {

@@ -14,6 +14,15 @@ const UNSAVED_IDS: i32 = 100_000;
 /// The beginning of 2026.
 const CLOCK_START: Timestamp = Timestamp(1_767_225_600_000);
 
+/// Where a new schema gets its id.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum IdRange {
+    /// After the highest one.
+    Next,
+    /// Beyond the ids that the source of a mirror gives out next.
+    ApartFromSource,
+}
+
 impl Registry {
     /// The highest id that was used or skipped, or 0.
     pub fn highest_id(&self) -> i32 {
@@ -24,6 +33,18 @@ impl Registry {
     pub fn highest_possible_id(&self) -> i32 {
         // After an import of a very high id, some ids must be left.
         self.highest_id + UNSAVED_IDS.min((i32::MAX - self.highest_id) / 2)
+    }
+
+    /// The id after which a new schema gets its own.
+    pub(super) fn id_before_new(&self, range: IdRange, new: &StoredSchema) -> i32 {
+        let is_apart_already = self.highest_id > UNSAVED_IDS
+            && self.schemas.get(&self.highest_id).is_some_and(|last| !last.is_imported);
+        if range == IdRange::Next || is_apart_already {
+            return self.highest_id;
+        }
+        // With mirrors in both directions, two registries can skip from the same id at the same time.
+        let spread = new.fingerprint.first_chunk().map_or(0, |bytes| u16::from_be_bytes(*bytes));
+        self.highest_possible_id().saturating_add(spread.into())
     }
 
     /// The highest id that an unknown registry is assumed to have used. It grows by one each second, so it is

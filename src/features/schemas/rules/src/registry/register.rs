@@ -1,6 +1,7 @@
 //! Registrations: finds the version that has a schema, or adds one.
 
 use super::candidate::{Candidate, check_size};
+use super::ids::IdRange;
 use super::records::Key;
 use super::{Change, Registry, Rights, VersionKey, check_subject, forbidden};
 use crate::invalid;
@@ -18,6 +19,24 @@ impl Registry {
     /// Serves `RegisterSchema`. For an import, the caller has checked the right on the cluster.
     pub fn register(
         &self,
+        request: &v1::RegisterSchemaRequest,
+        rights: &dyn Rights,
+    ) -> Result<Change<v1::RegisterSchemaResponse>, ApiError> {
+        self.register_in(IdRange::Next, request, rights)
+    }
+
+    /// Like [`Self::register`], while a mirror copies the schemas of another registry into this one.
+    pub fn register_beside_source(
+        &self,
+        request: &v1::RegisterSchemaRequest,
+        rights: &dyn Rights,
+    ) -> Result<Change<v1::RegisterSchemaResponse>, ApiError> {
+        self.register_in(IdRange::ApartFromSource, request, rights)
+    }
+
+    fn register_in(
+        &self,
+        range: IdRange,
         request: &v1::RegisterSchemaRequest,
         rights: &dyn Rights,
     ) -> Result<Change<v1::RegisterSchemaResponse>, ApiError> {
@@ -73,7 +92,7 @@ impl Registry {
                 "subject {subject:?} is not in the mode IMPORT, so a new version cannot have an id"
             )));
         }
-        self.add(request, candidate, settings.compatibility(), rights)
+        self.add(request, candidate, settings.compatibility(), range, rights)
     }
 
     /// For a request with only metadata or rules: the subject's latest schema with these.
@@ -113,6 +132,7 @@ impl Registry {
         request: &v1::RegisterSchemaRequest,
         mut candidate: Candidate,
         level: Compatibility,
+        range: IdRange,
         rights: &dyn Rights,
     ) -> Result<Change<v1::RegisterSchemaResponse>, ApiError> {
         let (subject, number) = (request.subject.as_str(), self.next_number(&request.subject)?);
@@ -156,7 +176,7 @@ impl Registry {
         warnings.extend(known.and_then(|id| self.inexact_match_warning(&candidate, id)));
         let highest = match planted(Bug::SchemaIdReturns) {
             true => self.schemas.get_max().map_or(0, |(id, _)| *id),
-            false => self.highest_id,
+            false => self.id_before_new(range, &stored),
         };
         let id = known.or(highest.checked_add(1)).ok_or_else(|| forbidden("all ids are used".to_owned()))?;
         let version = StoredSchemaVersion { id, is_deleted: false };

@@ -152,3 +152,28 @@ fn other_contexts_and_unknown_settings_are_left_out_and_named() {
     apply(&mut source, &config, None);
     assert_eq!(Vec::from_iter(source.left_out()), [context]);
 }
+
+#[test]
+fn a_standby_gives_no_id_that_its_source_or_another_standby_gives_next() {
+    let register = |registry: &mut Registry, name: &str| {
+        let text = json!({"type": "record", "name": name, "fields": []}).to_string();
+        let schema = v1::Schema { format: v1::SchemaFormat::Avro.into(), text, ..Default::default() };
+        let request =
+            v1::RegisterSchemaRequest { subject: name.into(), schema: Some(schema), ..Default::default() };
+        let change = registry.register_beside_source(&request, &AllRights).unwrap();
+        change.records.iter().for_each(|record| registry.apply(record).unwrap());
+        change.answer.version.unwrap().id
+    };
+    let (mut source, mut standby) = (SourceRegistry::default(), Registry::default());
+    schema(&mut source, "a", 1, avro(500_000, "A", false));
+    converge(&mut standby, &source);
+    let mut other_standby = standby.clone();
+
+    let first = register(&mut standby, "First");
+    assert!(first > 600_000);
+    assert_eq!(register(&mut standby, "Second"), first + 1);
+    assert!(register(&mut other_standby, "Third").abs_diff(first) > 100);
+    schema(&mut source, "b", 1, avro(500_001, "B", false));
+    assert_eq!(converge(&mut standby, &source), [""; 0]);
+    assert!(register(&mut Registry::default(), "Early") > 100_000);
+}
