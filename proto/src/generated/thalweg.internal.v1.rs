@@ -6945,7 +6945,7 @@ pub struct ExportRulesRequest {
 /// Access rules.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExportRulesResponse {
-    /// The list of rules and the list of memberships, as MessagePack.
+    /// The rules and the memberships, as MessagePack.
     #[prost(bytes = "bytes", tag = "1")]
     pub rules_and_members: ::prost::bytes::Bytes,
 }

@@ -222,3 +222,48 @@ fn a_second_standby_reports_that_its_source_was_replaced() {
     promoted.ok("mirror promote m");
     await_text(&other, "mirror describe m", "has replaced its source");
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_failback_keeps_the_rules_that_an_unfinished_mirror_has_copied() {
+    let first = Site::with_topic(&[]);
+    first.ok("acl add ann read group:g");
+    first.ok("acl add bob read * --deny");
+    let rules = first.ok("acl list");
+    let second = Site::start();
+    second.ok(&format!("mirror create m --from {} --acls", first.kafka));
+    await_copy(&first, &second, "t");
+    second.ok("mirror promote m --topic t");
+    first.ok(&format!("mirror failback back --from {} --acls", second.kafka));
+    first.ok("mirror promote back");
+    assert_eq!(first.ok("acl list"), rules);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_revoked_role_follows_also_after_a_topic_was_excluded() {
+    let source = Site::with_topic(&[]);
+    source.ok("role grant staff bob");
+    let copy = Site::start();
+    copy.ok(&format!("mirror create m --from {} --acls", source.kafka));
+    await_text(&copy, "role list", "bob");
+    copy.ok("mirror alter m --exclude other");
+    source.ok("role revoke staff bob");
+    await_absent(&copy, "role list", "bob");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_failback_keeps_a_denial_together_with_the_permission_that_it_limits() {
+    let first = Site::with_topic(&[]);
+    let rules = ["ann read *", "ann read t --deny"];
+    rules.iter().for_each(|rule| _ = first.ok(&format!("acl add {rule}")));
+    let second = Site::start();
+    second.ok(&format!("mirror create m --from {} --acls", first.kafka));
+    second.ok("mirror promote m");
+    rules.iter().for_each(|rule| _ = second.ok(&format!("acl remove {rule}")));
+    first.ok("topic create own --partitions 1");
+    first.ok(&format!("mirror failback back --from {} --acls", second.kafka));
+    assert!(first.ok("mirror promote back -o json").contains("keeps 2 access rules"));
+    assert!(first.ok("acl list").contains("deny user:ann"));
+}

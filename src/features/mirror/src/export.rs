@@ -5,6 +5,7 @@ use crate::{Mirrors, spec};
 use futures_util::StreamExt;
 use futures_util::future::try_join;
 use futures_util::stream::{self, BoxStream};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,6 +125,15 @@ fn exported_topic(image: &MetadataImage, access: &Access, id: &[u8]) -> Result<T
     })
 }
 
+/// The content of an [`ExportRulesResponse`].
+#[derive(Serialize, Deserialize)]
+pub struct ExportedRules {
+    pub rules: Vec<AccessRule>,
+    /// The further rules, which this cluster has copied from the caller's.
+    pub copied_from_caller: Vec<AccessRule>,
+    pub members: Vec<RoleMember>,
+}
+
 /// The access rules, and the members of roles. Nobody needs a permission to learn that
 /// no rule denies anything.
 pub async fn rules(
@@ -143,13 +153,15 @@ pub async fn rules(
                 .iter()
                 .any(|mirror| mirror.rules.contains(rule) && !is_of_promoted_topic(rule, mirror))
     };
-    let is_wanted = |rule: &AccessRule| (rule.deny || !request.only_denials) && !is_echo(rule);
-    let rules = Vec::from_iter(image.access().rules().iter().filter(is_wanted));
-    if !request.only_denials || !rules.is_empty() {
+    let wanted = image.access().rules().iter().filter(|rule| rule.deny || !request.only_denials);
+    let (copied_from_caller, rules): (Vec<_>, Vec<_>) = wanted.partition(is_echo);
+    if !(request.only_denials && rules.is_empty() && copied_from_caller.is_empty()) {
         access.check(Operation::Describe, Resource::CLUSTER)?;
     }
     let named = BTreeSet::from_iter(rules.iter().map(|rule| &rule.principal));
     let is_wanted = |member: &RoleMember| !request.only_denials || named.contains(&member.role);
     let members = Vec::from_iter(image.access().members().filter(is_wanted));
-    Ok(ExportRulesResponse { rules_and_members: encode_part(&(&rules, members)) })
+    Ok(ExportRulesResponse {
+        rules_and_members: encode_part(&ExportedRules { rules, copied_from_caller, members }),
+    })
 }

@@ -2,9 +2,9 @@
 
 use super::topics::{is_gone, view_all};
 use super::{Link, rules};
-use crate::problem::Problem;
+use crate::problem::{Findings, Problem};
 use crate::spec::wants_topic;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_metadata::TopicImage;
 use thalweg_types::TopicName;
@@ -15,8 +15,8 @@ use thalweg_types::access::{AccessRule, PatternType, Resource, RoleMember};
 pub struct Orphans<'a> {
     link: Link<'a>,
     names: Vec<TopicName>,
-    /// Those for which a change waits.
-    with_waiting_changes: BTreeSet<TopicName>,
+    /// The topics that block a change, and whether that change is also about something else.
+    blocking: BTreeMap<TopicName, bool>,
 }
 
 impl<'a> Orphans<'a> {
@@ -36,7 +36,7 @@ impl<'a> Orphans<'a> {
                 && (has_moved_to_source || view.topic(name).is_some())
         };
         let names = link.image().topics().filter(is_orphan).map(|topic| topic.name.clone()).collect();
-        Ok(Orphans { link, names, with_waiting_changes: BTreeSet::new() })
+        Ok(Orphans { link, names, blocking: BTreeMap::new() })
     }
 
     fn selected_by(&self, rule: &AccessRule) -> impl Iterator<Item = &TopicName> {
@@ -44,18 +44,26 @@ impl<'a> Orphans<'a> {
     }
 
     /// Whether the addition of this permission, or the removal of this denial, must wait. Remembers that for
-    /// [`Self::into_problems`].
+    /// [`Self::into_findings`].
     pub fn hold_back(&mut self, rule: &AccessRule) -> bool {
-        let first = self.selected_by(rule).next().cloned();
-        self.with_waiting_changes.extend(first.clone());
-        first.is_some()
+        self.block(rule, !rules::is_for_one_topic(rule))
     }
 
     /// Like [`Self::hold_back`], for a new member of a role.
     pub fn hold_back_member(&mut self, member: &RoleMember) -> bool {
         let image = self.link.image();
         !self.names.is_empty()
-            && image.access().rules().of(member.role.as_str()).any(|rule| !rule.deny && self.hold_back(&rule))
+            && image
+                .access()
+                .rules()
+                .of(member.role.as_str())
+                .any(|rule| !rule.deny && self.block(&rule, true))
+    }
+
+    fn block(&mut self, rule: &AccessRule, affects_others: bool) -> bool {
+        let Some(name) = self.selected_by(rule).next().cloned() else { return false };
+        *self.blocking.entry(name).or_default() |= affects_others;
+        true
     }
 
     /// The rules that go on denying a member what its role denies on these topics.
@@ -73,13 +81,20 @@ impl<'a> Orphans<'a> {
         denials
     }
 
-    /// One problem for each topic that has held back a change.
-    pub fn into_problems(self) -> impl Iterator<Item = Problem> {
-        self.with_waiting_changes.into_iter().map(|name| {
-            Problem::permanent(format!(
+    /// One line for each topic that blocks a change. It is a problem if other topics lack that change too.
+    pub fn into_findings(self) -> Findings {
+        let mut findings = Findings::default();
+        for (name, affects_others) in self.blocking {
+            let message = format!(
                 "a change of rules or roles is not copied, because it would open topic {name}, which is no copy of a \
                  topic that the source has now; delete it here"
-            ))
-        })
+            );
+            if affects_others {
+                findings.problems.push(Problem::permanent(message));
+            } else {
+                findings.notes.push(message);
+            }
+        }
+        findings
     }
 }

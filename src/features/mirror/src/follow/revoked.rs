@@ -3,7 +3,7 @@
 
 use super::Link;
 use super::orphans::Orphans;
-use super::rules::grants_as_much;
+use super::rules::{grants_as_much, is_for_one_topic};
 use crate::CHANGE_TIME;
 use crate::problem::Problem;
 use crate::spec::{matches_all, wants_topic};
@@ -11,38 +11,35 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_metadata::MetadataImage;
 use thalweg_metadata::mirror::Fork;
 use thalweg_types::access::{
-    AccessChange, AccessRule, MAX_ACCESS_CHANGES, PatternType, Resource, ResourceType, RoleMember,
+    AccessChange, AccessRule, MAX_ACCESS_CHANGES, Resource, ResourceType, RoleMember,
 };
 use thalweg_types::internal_topics::is_reserved;
 use tokio::time::Instant;
 
-/// One round of a failback's rules.
-pub struct Failback<'a> {
+/// One round of a failback's removals.
+pub struct Revoker<'a> {
     pub link: Link<'a>,
     /// The rules of the source.
     pub of_source: &'a [AccessRule],
+    /// Its further rules, which it has copied from this cluster.
+    pub copied_from_here: &'a [AccessRule],
+    /// The members of its roles, if the mirror copies rules.
+    pub members: Option<&'a BTreeSet<RoleMember>>,
     /// The topics that the mirror copies.
     pub copied: &'a BTreeSet<&'a str>,
     /// The other topics of this cluster.
     pub own: &'a [&'a str],
 }
 
-impl Failback<'_> {
-    /// Takes the permissions away that users lack at the source. Returns notes about those that it must leave,
-    /// also for the memberships that are not among the source's `members`.
-    pub async fn revoke_permissions(
-        &self,
-        members: Option<&BTreeSet<RoleMember>>,
-    ) -> Result<Vec<String>, Problem> {
+impl Revoker<'_> {
+    /// Takes the permissions away that users lack at the source.
+    pub async fn remove_permissions(&self) -> Result<(), Problem> {
         let image = self.link.image();
-        let Some(mirror) = image.mirrors().get(self.link.name).filter(|_| self.link.spec.copies_rules) else {
-            return Ok(Vec::new());
-        };
+        let Some(mirror) = image.mirrors().get(self.link.name) else { return Ok(()) };
         let mut allowed = BTreeMap::<_, Vec<&AccessRule>>::new();
         for rule in self.of_source.iter().filter(|rule| !rule.deny) {
             allowed.entry(&rule.principal).or_default().push(rule);
         }
-        let is_whole = self.is_whole(&image);
         let is_revoked = |rule: &AccessRule| {
             let selects = |topic: &str| rule.selects(Resource::topic(topic)) && !is_reserved(topic);
             let is_allowed_at_source = |topic: &str| {
@@ -56,54 +53,55 @@ impl Failback<'_> {
                 && !self.own.iter().any(|topic| selects(topic))
                 && !mirror.promoted.iter().any(|topic| selects(topic.as_str()))
         };
-        let mut changes = Vec::new();
-        let mut kept = 0;
-        for rule in self.only_here(&image).filter(|rule| !rule.deny) {
-            if is_whole || is_revoked(&rule) {
-                changes.push(AccessChange::RemoveRule(rule));
-            } else if rule.resource_type != ResourceType::Topic
-                || self.copied.iter().any(|topic| rule.selects(Resource::topic(topic)))
-            {
-                kept += 1;
-            }
-        }
-        self.change(changes).await?;
-        if let Some(members) = members.filter(|_| !is_whole) {
-            kept += image.access().members().filter(|member| !members.contains(member)).count();
-        }
-        let note = format!(
-            "this cluster has {kept} permissions and memberships that the source lacks, and that may apply to what is \
-             copied; they stay, because it has topics of its own. Compare `thalweg acl list` and `thalweg role list`"
-        );
-        Ok(Vec::from_iter((kept > 0).then_some(note)))
+        let is_pure_standby = self.is_pure_standby(&image);
+        let revoked = self.permissions_only_here(&image).filter(|rule| is_pure_standby || is_revoked(rule));
+        self.change(revoked.map(AccessChange::RemoveRule).collect()).await
     }
 
-    /// Removes the denials that the source has got and removed, and the memberships that are not among its `members`.
-    pub async fn remove_denials_and_members(
-        &self,
-        members: Option<&BTreeSet<RoleMember>>,
-        orphans: &mut Orphans<'_>,
-    ) -> Result<(), Problem> {
+    /// The memberships that [`Self::remove_denials_and_members`] ends.
+    pub fn revoked_members(&self, image: &MetadataImage) -> Vec<RoleMember> {
+        if self.is_pure_standby(image) { self.members_only_here(image) } else { Vec::new() }
+    }
+
+    /// Removes the denials that the source has received and later removed, and the memberships that it lacks.
+    pub async fn remove_denials_and_members(&self, orphans: &mut Orphans<'_>) -> Result<(), Problem> {
         let image = self.link.image();
-        let is_whole = self.is_whole(&image);
         // After a forced failover, the source may never have had a denial.
-        let was_planned = |fork: &Fork| !fork.moved_state.is_unknown();
-        let has_got_all = is_whole && self.forks(&image).all(|(_, fork)| was_planned(fork));
-        let moved = BTreeSet::from_iter(
-            self.forks(&image).filter(|(_, fork)| was_planned(fork)).map(|(name, _)| name),
-        );
+        let (planned, forced): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            self.forks(&image).partition(|(_, fork)| !fork.moved_state.is_unknown());
+        let have_all_moved = self.is_pure_standby(&image) && forced.is_empty() && !planned.is_empty();
+        let kept_permissions = Vec::from_iter(self.permissions_only_here(&image));
         let is_lifted = |rule: &AccessRule| {
-            let is_for_topic =
-                (rule.resource_type, rule.pattern_type) == (ResourceType::Topic, PatternType::Literal);
-            rule.deny && (has_got_all || (is_for_topic && moved.contains(rule.name.as_str())))
+            // A mirror of some topics brings no other denials. So these go only together with the permissions.
+            if have_all_moved {
+                return self.link.spec.copies_rules || rule.resource_type == ResourceType::Topic;
+            }
+            is_for_one_topic(rule)
+                && planned.contains_key(rule.name.as_str())
+                && !kept_permissions.iter().any(|kept| kept.selects(Resource::topic(&rule.name)))
         };
-        let lifted = self.only_here(&image).filter(|rule| is_lifted(rule) && !orphans.hold_back(rule));
-        let mut changes = Vec::from_iter(lifted.map(AccessChange::RemoveRule));
-        if let Some(members) = members.filter(|_| is_whole) {
-            let ended = image.access().members().filter(|member| !members.contains(member));
-            changes.extend(ended.map(AccessChange::RemoveMember));
-        }
+        let lifted =
+            self.only_here(&image).filter(|rule| rule.deny && is_lifted(rule) && !orphans.hold_back(rule));
+        let ended = self.revoked_members(&image).into_iter().map(AccessChange::RemoveMember);
+        let changes = lifted.map(AccessChange::RemoveRule).chain(ended).collect();
         self.change(changes).await
+    }
+
+    /// Says how many rules and memberships stay, although the source lacks them.
+    pub fn note_on_the_rest(&self) -> Option<String> {
+        let image = self.link.image();
+        let may_apply = |rule: &AccessRule| {
+            (rule.deny || self.link.spec.copies_rules)
+                && (rule.resource_type != ResourceType::Topic
+                    || self.copied.iter().any(|topic| rule.selects(Resource::topic(topic))))
+        };
+        let kept = self.only_here(&image).filter(may_apply).count() + self.members_only_here(&image).len();
+        (kept > 0).then(|| {
+            format!(
+                "this cluster keeps {kept} access rules and memberships that the source lacks, and that may apply to \
+                 what is copied; compare `thalweg acl list` and `thalweg role list`"
+            )
+        })
     }
 
     /// The topics that the failback has taken over, and still copies.
@@ -115,7 +113,7 @@ impl Failback<'_> {
     }
 
     /// Whether this cluster is nothing but the standby of its successor.
-    fn is_whole(&self, image: &MetadataImage) -> bool {
+    fn is_pure_standby(&self, image: &MetadataImage) -> bool {
         // The successor may have deleted a topic that it had taken over.
         let has_moved = |name: &str| {
             let successor = image.topic(name).and_then(|topic| topic.config.replaced_by.as_ref());
@@ -125,16 +123,29 @@ impl Failback<'_> {
         matches_all(&self.link.spec.topics)
             && self.own.iter().all(|topic| is_reserved(topic) || has_moved(topic))
             && image.mirrors().get(self.link.name).is_some_and(|mirror| mirror.promoted.is_empty())
-            && self.forks(image).next().is_some()
+            && image.topics_of_mirror(self.link.name).next().is_some()
     }
 
     /// The rules that the source lacks, and that the mirror has not added.
     fn only_here<'i>(&'i self, image: &'i MetadataImage) -> impl Iterator<Item = AccessRule> + 'i {
-        let of_source = BTreeSet::from_iter(self.of_source);
+        let of_source = BTreeSet::from_iter(self.of_source.iter().chain(self.copied_from_here));
         let added = image.mirrors().get(self.link.name).map(|mirror| &mirror.rules);
         let rules = image.access().rules().iter();
         rules
             .filter(move |rule| !of_source.contains(rule) && added.is_some_and(|added| !added.contains(rule)))
+    }
+
+    /// Those of them that allow, if the mirror knows the source's.
+    fn permissions_only_here<'i>(
+        &'i self,
+        image: &'i MetadataImage,
+    ) -> impl Iterator<Item = AccessRule> + 'i {
+        self.only_here(image).filter(|rule| !rule.deny && self.link.spec.copies_rules)
+    }
+
+    fn members_only_here(&self, image: &MetadataImage) -> Vec<RoleMember> {
+        let is_missing = |member: &RoleMember| self.members.is_some_and(|members| !members.contains(member));
+        image.access().members().filter(is_missing).collect()
     }
 
     async fn change(&self, changes: Vec<AccessChange>) -> Result<(), Problem> {

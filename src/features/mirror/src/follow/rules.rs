@@ -1,12 +1,15 @@
 //! Follows the source's access rules.
 
 use super::orphans::Orphans;
-use super::{Link, failback, revoked, state};
+use super::revoked::Revoker;
+use super::{Link, failback, state};
+use crate::export::ExportedRules;
 use crate::problem::{Findings, Problem};
 use crate::source::View;
 use crate::spec::{matches_all, wants_topic};
 use std::collections::{BTreeMap, BTreeSet};
 use thalweg_kafka::source::{self as wire, Acl, Code};
+use thalweg_metadata::MetadataImage;
 use thalweg_metadata::mirror::{Mirror, MirrorChange, MirrorSpec};
 use thalweg_proto::internal::v1::ExportRulesRequest;
 use thalweg_types::access::{
@@ -27,13 +30,16 @@ pub async fn copy(link: Link<'_>, view: &View) -> Result<Findings, Problem> {
 }
 
 /// The access rules of the source.
+#[derive(Default)]
 struct SourceRules {
     acls: Vec<Acl>,
-    /// The members of its roles, if the mirror follows them.
+    /// The further rules that it has copied from this cluster.
+    copied_from_here: Vec<AccessRule>,
+    /// The members of its roles, if it is Thalweg and the mirror copies rules.
     members: Option<BTreeSet<RoleMember>>,
 }
 
-/// Whether a mirror from Thalweg copies the members of roles. In a mirror of some topics, a membership would also grant
+/// Whether a mirror from Thalweg adds members to roles. In a mirror of some topics, a membership would also grant
 /// what this cluster allows to the role.
 pub fn copies_members(spec: &MirrorSpec) -> bool {
     spec.copies_rules && matches_all(&spec.topics) && spec.excluded_topics.is_empty()
@@ -44,13 +50,15 @@ async fn read(link: Link<'_>, view: &View) -> Result<Option<SourceRules>, Proble
     if state::is_carried(link, &view.address).await? {
         let cluster_id = link.image().cluster_id().map(|id| id.0.to_string()).unwrap_or_default();
         let request = ExportRulesRequest { only_denials: !link.spec.copies_rules, cluster_id };
-        let (mut rules, members) = link.source.export_rules(&view.address, request).await?;
+        let ExportedRules { mut rules, copied_from_caller, members } =
+            link.source.export_rules(&view.address, request).await?;
         if !copies_members(link.spec) {
             rules.extend(denials_for_members(link, &rules, &members)?);
         }
         return Ok(Some(SourceRules {
             acls: rules.into_iter().map(|rule| Acl { is_denial: rule.deny, rule: Ok(rule) }).collect(),
-            members: copies_members(link.spec).then(|| members.into_iter().collect()),
+            copied_from_here: copied_from_caller,
+            members: link.spec.copies_rules.then(|| members.into_iter().collect()),
         }));
     }
     if !link.spec.copies_rules {
@@ -58,7 +66,7 @@ async fn read(link: Link<'_>, view: &View) -> Result<Option<SourceRules>, Proble
     }
     match link.source.call(&view.address, &wire::describe_acls()).await? {
         Err(Code::SECURITY_DISABLED) => Err(Problem::permanent("the source has no access control")),
-        acls => Ok(Some(SourceRules { acls: acls?, members: None })),
+        acls => Ok(Some(SourceRules { acls: acls?, ..SourceRules::default() })),
     }
 }
 
@@ -85,26 +93,74 @@ fn denials_for_members(
     Ok(denials)
 }
 
-async fn apply(
-    link: Link<'_>,
-    view: &View,
-    SourceRules { acls, members }: SourceRules,
-) -> Result<Findings, Problem> {
-    let mut findings = Findings::default();
-    let mut wanted = BTreeSet::new();
-    let mut of_source = Vec::new();
-    let copied = copied_topics(link, view);
+async fn apply(link: Link<'_>, view: &View, source: SourceRules) -> Result<Findings, Problem> {
+    let SourceRules { acls, copied_from_here, members } = source;
     let image = link.image();
+    let Some(mirror) = image.mirrors().get(link.name) else { return Ok(Findings::default()) };
+    let copied = copied_topics(link, view);
     let own =
         Vec::from_iter(image.topics().map(|topic| topic.name.as_str()).filter(|name| !copied.contains(name)));
+    let of_source = Vec::from_iter(acls.iter().filter_map(|acl| acl.rule.clone().ok()));
+    let (mut wanted, mut findings) = wanted_rules(link.spec, acls, &copied, &own);
+    let mut orphans = Orphans::find(link).await?;
+    let revoker = (link.spec.is_failback && findings.problems.is_empty()).then_some(Revoker {
+        link,
+        of_source: &of_source,
+        copied_from_here: &copied_from_here,
+        members: members.as_ref(),
+        copied: &copied,
+        own: &own,
+    });
+
+    let missing = members.iter().flatten().filter(|member| !image.access().has_member(member));
+    let (waiting_members, new_members): (Vec<_>, Vec<_>) = missing
+        .filter(|_| copies_members(link.spec))
+        .cloned()
+        .partition(|member| orphans.hold_back_member(member));
+    wanted.extend(denials_for_members(link, &of_source, &waiting_members)?);
+    let old_members = members.iter().flat_map(|members| mirror.members.difference(members));
+    let old_members = Vec::from_iter(old_members.cloned());
+    let revoked_members = revoker.iter().flat_map(|revoker| revoker.revoked_members(&image));
+    for member in old_members.iter().cloned().chain(revoked_members) {
+        wanted.extend(orphans.denials_for_leaving(&member));
+    }
+    let (mut granting, restricting): (Vec<_>, Vec<_>) =
+        rule_changes(&image, mirror, &wanted, &of_source).into_iter().partition(RuleChange::grants);
+    granting.retain(|change| !orphans.hold_back(change.rule));
+
+    // Nobody may do more in between. A membership can deny too, so it comes before the rules that allow.
+    if let Some(revoker) = &revoker {
+        revoker.remove_permissions().await?;
+    }
+    change_rules(link, &restricting).await?;
+    let add = |added| MirrorChange::Members { added, removed: Vec::new() };
+    if findings.ok(change_members(link, &new_members, add).await).is_some() {
+        change_rules(link, &granting).await?;
+    }
+    let remove = |removed| MirrorChange::Members { added: Vec::new(), removed };
+    change_members(link, &old_members, remove).await?;
+    if let Some(revoker) = &revoker {
+        revoker.remove_denials_and_members(&mut orphans).await?;
+        findings.notes.extend(revoker.note_on_the_rest());
+    }
+    findings.extend(orphans.into_findings());
+    Ok(findings)
+}
+
+/// The rules that stand for those of the source in this cluster, and what is left out.
+fn wanted_rules(
+    spec: &MirrorSpec,
+    acls: Vec<Acl>,
+    copied: &BTreeSet<&str>,
+    own: &[&str],
+) -> (BTreeSet<AccessRule>, Findings) {
+    let mut findings = Findings::default();
+    let mut wanted = BTreeSet::new();
     for acl in acls {
         match acl.rule {
-            Ok(rule) if !link.spec.copies_rules => {
-                wanted.extend(denials_for_data(&rule, link.spec, &copied, &own));
-                of_source.push(rule);
-            }
+            Ok(rule) if !spec.copies_rules => wanted.extend(denials_for_data(&rule, spec, copied, own)),
             Ok(rule) => {
-                let limited = limited(&rule, link.spec, &copied, &own);
+                let limited = limited(&rule, spec, copied, own);
                 if limited.is_empty() && rule.resource_type == ResourceType::Cluster {
                     let why = "the mirror copies only some topics";
                     findings.notes.push(format!("the access rule \"{rule}\" is not copied, because {why}"));
@@ -114,7 +170,6 @@ async fn apply(
                         .push(format!("the access rule \"{rule}\" applies only to the copied topics"));
                 }
                 wanted.extend(limited);
-                of_source.push(rule);
             }
             Err(why) if acl.is_denial => findings.problems.push(Problem::permanent(format!(
                 "no access rule that allows is copied, because one that denies cannot be: {why}"
@@ -126,34 +181,29 @@ async fn apply(
     if !findings.problems.is_empty() {
         wanted.retain(|rule| rule.deny);
     }
-    let Some(mirror) = image.mirrors().get(link.name) else { return Ok(findings) };
-    let mut orphans = Orphans::find(link).await?;
-    let failback = revoked::Failback { link, of_source: &of_source, copied: &copied, own: &own };
-    let is_failback = link.spec.is_failback && findings.problems.is_empty();
-    if is_failback {
-        findings.notes.extend(failback.revoke_permissions(members.as_ref()).await?);
+    (wanted, findings)
+}
+
+/// The addition or the removal of a rule.
+struct RuleChange<'a> {
+    rule: &'a AccessRule,
+    is_added: bool,
+}
+
+impl RuleChange<'_> {
+    /// Whether somebody may do more afterwards.
+    fn grants(&self) -> bool {
+        self.is_added != self.rule.deny
     }
-    let (waiting_members, new_members): (Vec<_>, Vec<_>) = members
-        .iter()
-        .flatten()
-        .filter(|member| !image.access().has_member(member))
-        .cloned()
-        .partition(|member| orphans.hold_back_member(member));
-    wanted.extend(denials_for_members(link, &of_source, &waiting_members)?);
-    let is_leaving = |member: &RoleMember| {
-        members.as_ref().is_some_and(|members| !members.contains(member))
-            && (is_failback || mirror.members.contains(member))
-    };
-    for member in image.access().members().filter(is_leaving) {
-        wanted.extend(orphans.denials_for_leaving(&member));
-    }
-    // A membership can deny too. So it comes before the rules that allow, and goes after them.
-    for some in new_members.chunks(MAX_ACCESS_CHANGES) {
-        link.mirrors
-            .change(link.name, MirrorChange::Members { added: some.to_vec(), removed: Vec::new() })
-            .await?;
-    }
-    let added = wanted.iter().filter(|rule| !image.access().rules().contains(rule)).map(|rule| (true, rule));
+}
+
+/// The changes after which this cluster has the `wanted` rules, and no others of the mirror.
+fn rule_changes<'a>(
+    image: &MetadataImage,
+    mirror: &'a Mirror,
+    wanted: &'a BTreeSet<AccessRule>,
+    of_source: &[AccessRule],
+) -> Vec<RuleChange<'a>> {
     // The rules from a time with `--acls` stay, and so do the denials that limit them. A denial for one topic can be
     // newer than this view of the topics.
     let mut denials = BTreeMap::<_, Vec<&AccessRule>>::new();
@@ -162,47 +212,58 @@ async fn apply(
     }
     let is_denied_at_source = |own: &AccessRule| {
         let covers = |rule: &&AccessRule| {
-            let is_for_topic =
-                (own.resource_type, own.pattern_type) == (ResourceType::Topic, PatternType::Literal);
-            *rule == own || (is_for_topic && rule.selects(Resource::topic(&own.name)))
+            *rule == own || (is_for_one_topic(own) && rule.selects(Resource::topic(&own.name)))
         };
         denials.get(&(&own.principal, own.operation)).is_some_and(|rules| rules.iter().any(covers))
     };
-    let is_followed =
-        |rule: &&AccessRule| link.spec.copies_rules || (rule.deny && !is_denied_at_source(rule));
-    let removed = mirror.rules.difference(&wanted).filter(is_followed).map(|rule| (false, rule));
-    // Changes that take rights away come first.
-    let mut changes = Vec::from_iter(added.chain(removed));
+    let is_removed = |rule: &&AccessRule| {
+        (mirror.spec.copies_rules || (rule.deny && !is_denied_at_source(rule)))
+            && !is_of_promoted_topic(rule, mirror)
+    };
     // A promoted topic keeps a permission that it has had through a wider rule.
     let replaces_wider = |rule: &AccessRule| {
-        let mut wider = mirror.rules.difference(&wanted).filter(|old| !old.deny && *old != rule);
+        let mut wider = mirror.rules.difference(wanted).filter(|old| !old.deny && *old != rule);
         !rule.deny
             && wider.any(|old| old.principal == rule.principal && grants_as_much(old, rule, &rule.name))
     };
-    changes.retain(|(is_added, rule)| {
-        !is_of_promoted_topic(rule, mirror) || (*is_added && replaces_wider(rule))
-    });
-    changes.retain(|(is_added, rule)| *is_added == rule.deny || !orphans.hold_back(rule));
-    changes.sort_by_key(|(is_added, rule)| *is_added != rule.deny);
+    let is_added = |rule: &&AccessRule| {
+        !image.access().rules().contains(rule)
+            && (!is_of_promoted_topic(rule, mirror) || replaces_wider(rule))
+    };
+    let added = wanted.iter().filter(is_added).map(|rule| RuleChange { rule, is_added: true });
+    let removed = mirror.rules.difference(wanted).filter(is_removed);
+    added.chain(removed.map(|rule| RuleChange { rule, is_added: false })).collect()
+}
+
+async fn change_rules(link: Link<'_>, changes: &[RuleChange<'_>]) -> Result<(), Problem> {
     for some in changes.chunks(MAX_ACCESS_CHANGES) {
-        let rules = |adds| {
-            some.iter().filter(|(is_added, _)| *is_added == adds).map(|(_, rule)| (*rule).clone()).collect()
+        let rules = |is_added| {
+            some.iter()
+                .filter(|change| change.is_added == is_added)
+                .map(|change| change.rule.clone())
+                .collect()
         };
         link.mirrors
             .change(link.name, MirrorChange::Rules { added: rules(true), removed: rules(false) })
             .await?;
     }
-    let old_members = members.iter().flat_map(|members| mirror.members.difference(members));
-    for some in Vec::from_iter(old_members.cloned()).chunks(MAX_ACCESS_CHANGES) {
-        link.mirrors
-            .change(link.name, MirrorChange::Members { added: Vec::new(), removed: some.to_vec() })
-            .await?;
+    Ok(())
+}
+
+async fn change_members(
+    link: Link<'_>,
+    members: &[RoleMember],
+    change: fn(Vec<RoleMember>) -> MirrorChange,
+) -> Result<(), Problem> {
+    for some in members.chunks(MAX_ACCESS_CHANGES) {
+        link.mirrors.change(link.name, change(some.to_vec())).await?;
     }
-    if is_failback {
-        failback.remove_denials_and_members(members.as_ref(), &mut orphans).await?;
-    }
-    findings.problems.extend(orphans.into_problems());
-    Ok(findings)
+    Ok(())
+}
+
+/// Whether a rule names exactly one topic.
+pub(super) fn is_for_one_topic(rule: &AccessRule) -> bool {
+    (rule.resource_type, rule.pattern_type) == (ResourceType::Topic, PatternType::Literal) && rule.name != "*"
 }
 
 /// The rules that stand for a denial of the source in a mirror that copies no other rules. They protect what is copied,
@@ -234,8 +295,7 @@ fn denials_for_data(
 
 /// Whether a rule belongs to a topic that this cluster owns now.
 pub fn is_of_promoted_topic(rule: &AccessRule, mirror: &Mirror) -> bool {
-    (rule.resource_type, rule.pattern_type) == (ResourceType::Topic, PatternType::Literal)
-        && mirror.promoted.contains(rule.name.as_str())
+    is_for_one_topic(rule) && mirror.promoted.contains(rule.name.as_str())
 }
 
 /// Whether `one` covers the operation of `other` on a topic.

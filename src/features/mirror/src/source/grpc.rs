@@ -1,6 +1,7 @@
 //! The calls that only a Thalweg source serves. They use gRPC, on a connection that has logged in with Kafka's protocol.
 
 use super::SourceCluster;
+use crate::export::ExportedRules;
 use crate::problem::Problem;
 use parking_lot::Mutex;
 use std::io;
@@ -11,7 +12,6 @@ use thalweg_proto::internal::v1::mirror_source_service_client::MirrorSourceServi
 use thalweg_proto::internal::v1::{ExportRulesRequest, ExportStateRequest, ExportStateResponse};
 use thalweg_runtime::Dialer;
 use thalweg_state_transfer::decode_part;
-use thalweg_types::access::{AccessRule, RoleMember};
 use tokio::time::timeout;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -49,7 +49,7 @@ impl SourceCluster {
         &self,
         address: &str,
         request: ExportRulesRequest,
-    ) -> Result<(Vec<AccessRule>, Vec<RoleMember>), Problem> {
+    ) -> Result<ExportedRules, Problem> {
         let mut client = self.grpc_client(address).await?;
         let response = self.awaited(client.export_rules(request)).await?;
         Ok(decode_part(&response.into_inner().rules_and_members)?)

@@ -44,7 +44,8 @@ impl Registry {
         }
         // With mirrors in both directions, two registries can skip from the same id at the same time.
         let spread = new.fingerprint.first_chunk().map_or(0, |bytes| u16::from_be_bytes(*bytes));
-        self.highest_possible_id().saturating_add(spread.into())
+        let skipped = self.highest_possible_id();
+        skipped + i32::from(spread).min((i32::MAX - skipped) / 2)
     }
 
     /// The highest id that an unknown registry is assumed to have used. It grows by one each second, so it is
