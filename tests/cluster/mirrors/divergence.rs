@@ -1,7 +1,7 @@
 //! A source that no longer continues the copy is reported by name, and the copy keeps its records.
 
 use super::{Site, await_copy, await_text, first_topic, numbers, read};
-use crate::harness::{Api, Commands, Transactional, copy_folder};
+use crate::harness::{Api, Commands, Transactional, copy_folder, eventually};
 
 /// A source whose topic `t` has five records, and its complete copy.
 fn start() -> (Site, Site) {
@@ -104,4 +104,29 @@ async fn a_transaction_whose_outcome_was_deleted_before_its_copy_is_named() {
     copy.ok("mirror recopy m t");
     copy.ok("mirror promote m");
     assert_eq!(read(&copy, "t --isolation read_committed"), "kept\n");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_failback_copies_again_what_only_the_fenced_primary_has_deleted() {
+    let first = Site::with_topic(&[]);
+    first.ok("topic create jobs --partitions 1 -c retention.ms=1s -c segment.ms=1s");
+    first.ok("queue configure workers --topic jobs");
+    let second = first.mirrored();
+    for topic in ["t", "jobs"] {
+        first.write(topic, &numbers(0..5));
+    }
+    second.ok("mirror promote m");
+    first.command("topic trim t --all").run().refused(&["read-only"]);
+    first.ok("topic alter t -c retention.ms=1s -c segment.ms=1s");
+    first.ok("queue work workers jobs --until-end");
+    for topic in ["t", "jobs"] {
+        eventually("retention has deleted the records", || read(&first, topic).is_empty().then_some(()));
+    }
+    first.ok(&format!("mirror failback back --from {}", second.kafka));
+    for topic in ["t", "jobs"] {
+        await_copy(&second, &first, topic);
+    }
+    first.ok("mirror promote back");
+    assert_eq!([read(&first, "t"), read(&first, "jobs")], [numbers(0..5), numbers(0..5)]);
 }

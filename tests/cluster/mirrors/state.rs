@@ -176,6 +176,8 @@ fn every_kind_of_rule_and_the_members_of_roles_are_equal_after_a_switch_back() {
     second.ok("role revoke temp bob");
     second.ok("topic delete short-lived");
     first.ok(&format!("mirror failback back --from {} --acls", second.kafka));
+    first.command("mirror promote back").run().refused(&["topic short-lived has moved to the source"]);
+    first.ok("topic delete short-lived");
     first.ok("mirror promote back");
     assert_eq!(access(&first), access(&second));
 }

@@ -135,3 +135,37 @@ fn a_promoted_topic_keeps_its_own_schemas_and_outlives_its_abandoned_mirror() {
     copy.command("topic describe stays").run().refused(&["does not exist"]);
     copy.write("t", "record\n");
 }
+
+#[test]
+#[ignore = "slow"]
+fn only_the_owner_of_a_topic_adds_versions_and_no_id_is_given_twice_after_a_switch_back() {
+    let refused = |site: &Site| {
+        let command = site.command("schema register t-value - --format avro").input(r#""long""#);
+        command.run().refused(&["cluster that takes its writes"]);
+    };
+    let first = Site::with_topic(&[]);
+    let second = first.mirrored();
+    await_copy(&first, &second, "t");
+    refused(&second);
+    second.ok("mirror promote m");
+    refused(&first);
+    first.ok(&format!("mirror failback back --from {}", second.kafka));
+    first.ok("mirror promote back");
+    assert_ne!(register(&first, "t-value", r#""int""#), register(&second, "other", r#""string""#));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_read_only_subject_stays_so_and_still_follows_its_source() {
+    let source = Site::with_topic(&[]);
+    register(&source, "frozen", r#""int""#);
+    source.ok("schema configure frozen --mode readonly");
+    let copy = source.mirrored();
+    await_text(&copy, "schema list", "frozen");
+    source.ok("schema configure frozen --mode readwrite");
+    let id = register(&source, "frozen", r#""long""#);
+    source.ok("schema configure frozen --mode readonly");
+    copy.ok("mirror promote m");
+    assert_eq!(register(&copy, "frozen", r#""long""#), id);
+    copy.command("schema register frozen - --format avro").input(r#""double""#).run().refused(&["read-only"]);
+}

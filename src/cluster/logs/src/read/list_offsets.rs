@@ -274,9 +274,8 @@ async fn delete(
     let partition = local.engine.led_here(&wanted.topic, wanted.partition)?;
     let epoch = partition.role().leader_epoch;
     check_policy(local, &wanted.topic)?;
-    if partition.role().settings.is_mirror {
-        partition.role().settings.check_not_read_only()?;
-    }
+    // A failback continues the log of a fenced topic, and would not notice the gap.
+    partition.role().settings.check_not_read_only()?;
     // A later leader would keep the records, and may have more of them.
     leadership?;
     let log = partition.log();

@@ -1,8 +1,12 @@
 //! Turns a topic that the source has replaced into a mirror of its replacement.
 
+use super::groups::{self, SourceGroup};
 use super::{Link, own_groups, promoted, topics};
-use crate::problem::Problem;
+use crate::problem::{Findings, Problem};
 use crate::source::{View, positions};
+use crate::spec::wants_topic;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::logs::{
     Deadlines, Isolation, MAX_PARTITIONS, OffsetQuery, OffsetsRequest, PartitionRef,
@@ -10,7 +14,8 @@ use thalweg_cluster_logs::logs::{
 use thalweg_kafka::source::{self as wire, Bound, SourceTopic};
 use thalweg_metadata::TopicImage;
 use thalweg_metadata::mirror::{Fork, ForkPoint, TopicChange, TopicMirror};
-use thalweg_types::{Offset, TopicId};
+use thalweg_types::{Offset, PartitionId, TopicId};
+use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 /// The time limit for the bounds of this cluster's logs.
@@ -48,6 +53,27 @@ pub fn check(link: Link<'_>, own: &TopicImage, source: &SourceTopic) -> Result<(
     }))
 }
 
+/// The topics that have moved to the source, and that it no longer has. Here, they still have their old jobs.
+pub fn deleted_at_source(link: Link<'_>, view: &View) -> Findings {
+    let is_deleted = |topic: &&Arc<TopicImage>| {
+        link.spec.is_failback
+            && topic.config.replaced_by.as_ref().is_some_and(|one| one.cluster == link.spec.source_cluster)
+            && wants_topic(link.spec, topic.name.as_str())
+            && !view.metadata.topics.contains_key(topic.name.as_str())
+    };
+    let problem = |topic: &Arc<TopicImage>| {
+        Problem::permanent(format!(
+            "topic {} has moved to the source, which has deleted it, or hides it from the mirror's user; delete it \
+             here, or exclude it",
+            topic.name
+        ))
+    };
+    Findings { problems: link.image().topics().filter(is_deleted).map(problem).collect(), notes: Vec::new() }
+}
+
+/// The groups and queues of the source, which one round reads at most once.
+pub type SourceGroups = OnceCell<Vec<SourceGroup>>;
+
 /// Lets the replicas set their divergent records aside, and continue from the fork. If the rest of a log cannot be
 /// trusted, the whole topic is set aside, and the next round copies it anew.
 pub async fn adopt(
@@ -55,9 +81,10 @@ pub async fn adopt(
     view: &View,
     own: &TopicImage,
     source: &SourceTopic,
+    groups: &SourceGroups,
 ) -> Result<(), Problem> {
     let own_bounds = own_bounds(link, own).await?;
-    let change = match fork_points(link, view, own, source, &own_bounds).await? {
+    let change = match fork_points(link, view, own, source, &own_bounds, groups).await? {
         None => {
             tracing::warn!(mirror = link.name, topic = %own.name, id = %own.id, "the whole topic is set aside");
             TopicChange::SetAside
@@ -90,6 +117,7 @@ async fn fork_points(
     own: &TopicImage,
     source: &SourceTopic,
     own_bounds: &[(Offset, Offset)],
+    groups: &SourceGroups,
 ) -> Result<Option<Vec<ForkPoint>>, Problem> {
     let name = own.name.as_str();
     // A promotion has raised the source's epochs above those of this topic. So its fork is where they end there.
@@ -118,7 +146,37 @@ async fn fork_points(
         }
         points.push(ForkPoint { offset, last_epoch: partition.leader_epoch });
     }
+    let own_starts = own.partitions().zip(own_bounds).map(|((index, _), (start, _))| (index, *start));
+    let later_starts = own_starts.zip(source_starts).filter(|((_, own), of_source)| own > of_source);
+    let later_starts = BTreeMap::from_iter(later_starts.map(|(own, _)| own));
+    if !later_starts.is_empty()
+        && source_needs_earlier_records(link, view, own, &later_starts, groups).await?
+    {
+        return Ok(None);
+    }
     Ok(Some(points))
+}
+
+/// Whether the source means to keep the records that retention has deleted here, below these log starts. Otherwise
+/// they have expired there too, and only wait for the rest of their segments.
+async fn source_needs_earlier_records(
+    link: Link<'_>,
+    view: &View,
+    own: &TopicImage,
+    starts: &BTreeMap<PartitionId, Offset>,
+    groups: &SourceGroups,
+) -> Result<bool, Problem> {
+    let name = own.name.as_str();
+    if topics::read_settings(link, view, &[name]).await.remove(0)?.keeps_more_than(&own.config) {
+        return Ok(true);
+    }
+    let read = || async {
+        let (groups, findings) = groups::read(link, view, false).await;
+        findings.into_notes().map(|_| groups)
+    };
+    let queues = groups.get_or_try_init(read).await?.iter().filter(|group| group.listed.is_queue);
+    let mut first_jobs = queues.flat_map(|queue| &queue.offsets).filter(|job| *job.topic == *name);
+    Ok(first_jobs.any(|job| starts.get(&job.partition).is_some_and(|start| job.offset < *start)))
 }
 
 /// The log start and the high watermark of each partition.

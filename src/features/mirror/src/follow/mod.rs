@@ -1,7 +1,7 @@
 //! The elected broker's part of a mirror: everything but the records.
 
 pub mod ends;
-mod failback;
+pub mod failback;
 pub mod groups;
 mod orphans;
 mod own_groups;
@@ -234,6 +234,7 @@ async fn follow_the_rest(task: &Task, link: Link<'_>) {
             findings.extend(promoted::watch(link, &view).await);
             if is_active {
                 findings.extend(copy_the_rest(link, &view, &mut schemas).await);
+                findings.extend(failback::deleted_at_source(link, &view));
             }
         }
         // A source that is switched off after a migration is no problem.

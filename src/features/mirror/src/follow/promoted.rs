@@ -259,9 +259,8 @@ async fn read_successors(
 /// Says what to do if the source refuses to give a topic's fence this value.
 fn refusal(name: &str, value: &str, code: Code) -> Problem {
     let message = format!(
-        "{code}. The source needs feature level 19, and the mirror's user needs alter-configs. If the topic is \
-         a mirror topic there, promote that first. Otherwise, you can run there: thalweg topic alter {name} --config \
-         {REPLACED_BY}={value}"
+        "{code}. If the source is a standby itself, promote it first. Otherwise it needs feature level 19, and the \
+         mirror's user needs alter-configs. Or run there: thalweg topic alter {name} --config {REPLACED_BY}={value}"
     );
     Problem { message, is_permanent: code.is_denial() || code.is_refused_setting() }
 }

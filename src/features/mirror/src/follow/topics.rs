@@ -97,8 +97,9 @@ pub async fn discover(link: Link<'_>, view: &View) -> Findings {
     }
     if !(new.is_empty() && replaced.is_empty()) && findings.ok(protect(link, view).await).is_some() {
         findings.extend(create(link, view, &new).await);
+        let groups = failback::SourceGroups::new();
         for (own, source) in replaced {
-            findings.ok(failback::adopt(link, view, own, source)
+            findings.ok(failback::adopt(link, view, own, source, &groups)
                 .await
                 .map_err(|problem| problem.about(&own.name)));
         }
@@ -285,6 +286,20 @@ impl SourceSettings {
 
     fn can_fence(&self) -> bool {
         self.0.contains_key(REPLACED_BY)
+    }
+
+    /// Whether retention keeps records at the source that it deletes in a topic with these settings.
+    pub(super) fn keeps_more_than(&self, own: &TopicConfig) -> bool {
+        let limits = |config: &TopicConfig| {
+            let deletes = config.cleanup_policy.delete;
+            (
+                config.retention_ms.filter(|_| deletes).unwrap_or(i64::MAX),
+                config.retention_bytes.filter(|_| deletes).unwrap_or(u64::MAX),
+            )
+        };
+        let ((time, bytes), (own_time, own_bytes)) =
+            (limits(&TopicConfig::resolve_lossy(&self.0)), limits(own));
+        time > own_time || bytes > own_bytes
     }
 
     /// The value of [`REPLACED_BY`].

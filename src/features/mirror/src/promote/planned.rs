@@ -39,6 +39,9 @@ pub(super) async fn promote(
 ) -> Result<(), Problem> {
     check_states(link, &selection.unpromoted(link))?;
     let view = topics::view_all(link).await?;
+    if selection.is_all() {
+        follow::failback::deleted_at_source(link, &view).into_notes()?;
+    }
     let mut schemas = schemas::Reader::default();
     if !is_dry_run {
         // An earlier attempt may have stopped the copy, and the source may have moved since.

@@ -122,7 +122,7 @@ impl Schemas {
     ) -> CallFuture<'a, (v1::RegisterSchemaResponse, Charge)> {
         Box::pin(async move {
             check_size(request.schema.as_ref())?;
-            let rule = if self.has_source() { Registry::register_beside_source } else { Registry::register };
+            let rule = self.rule_for_registration(&request);
             self.change(caller, request, rule).await
         })
     }

@@ -1,10 +1,13 @@
 //! Takes the schemas of a mirror's source.
 
-use crate::Schemas;
 use crate::replica::Snapshot;
+use crate::{Rule, Schemas};
+use std::sync::Arc;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_schema_rules::{Registry, SourceRegistry};
+use thalweg_metadata::mirror::Mirror;
+use thalweg_proto::v1;
+use thalweg_schema_rules::{Change, Registry, SourceRegistry};
 
 impl Schemas {
     /// Makes this registry agree with the source's. Returns what cannot be copied.
@@ -15,10 +18,26 @@ impl Schemas {
         })
     }
 
-    /// Whether a mirror still copies the schemas of another cluster.
-    pub(crate) fn has_source(&self) -> bool {
+    /// Chooses how a registration stays out of the way of other clusters.
+    pub(crate) fn rule_for_registration(
+        &self,
+        request: &v1::RegisterSchemaRequest,
+    ) -> Rule<v1::RegisterSchemaRequest, Change<v1::RegisterSchemaResponse>> {
         let image = self.context.metadata.snapshot();
-        image.mirrors().iter().any(|(_, mirror)| mirror.spec.copies_schemas && !mirror.is_promoted)
+        let follows_schemas = |mirror: &Arc<Mirror>| mirror.spec.copies_schemas && !mirror.is_promoted;
+        let name = request.subject.strip_suffix("-value").or(request.subject.strip_suffix("-key"));
+        let is_owned_elsewhere = name.and_then(|name| image.topic(name)).is_some_and(|topic| {
+            let mirror = topic.unpromoted_mirror().and_then(|origin| image.mirrors().get(&origin.mirror));
+            topic.config.replaced_by.is_some() || mirror.is_some_and(follows_schemas)
+        });
+        // A request with an id is part of an import.
+        if is_owned_elsewhere && request.id.is_none() {
+            Registry::register_without_change
+        } else if image.mirrors().values().any(follows_schemas) {
+            Registry::register_beside_source
+        } else {
+            Registry::register
+        }
     }
 
     /// Keeps new schemas from getting the ids that a source may have used after its last copy.

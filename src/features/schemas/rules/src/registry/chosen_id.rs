@@ -122,9 +122,10 @@ impl Registry {
         id: i32,
     ) -> Result<Option<&StoredSchemaVersion>, ApiError> {
         match self.versions.get(key) {
-            Some(other) if other.id != id => {
-                Err(forbidden(format!("version {} of subject {:?} has the id {}", key.1, key.0, other.id)))
-            }
+            Some(other) if other.id != id => Err(forbidden(format!(
+                "version {} of subject {:?} has the id {} here",
+                key.1, key.0, other.id
+            ))),
             present => Ok(present),
         }
     }

@@ -32,6 +32,8 @@ pub struct SourceRegistry {
     left_out: confluent::LeftOut,
     /// The subjects that this cluster owns now.
     released: imbl::OrdSet<Arc<str>>,
+    /// Whether the modes of its subjects are copied. Those of Confluent's registry are not read.
+    has_modes: bool,
 }
 
 impl SourceRegistry {
@@ -70,6 +72,7 @@ impl SourceRegistry {
             }
         }
         self.state = next.state;
+        self.has_modes = format == RegistryFormat::Thalweg;
         Ok(())
     }
 
@@ -78,14 +81,25 @@ impl SourceRegistry {
         self.released.extend([format!("{topic}-key"), format!("{topic}-value")].map(Arc::<str>::from));
     }
 
+    /// The subjects whose settings are copied.
+    fn followed_settings(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.configured.iter().filter(|subject| !self.released.contains(*subject))
+    }
+
+    /// Whether the mode of a subject is copied. That of the registry is not, because a source is often made read-only
+    /// for the move.
+    fn has_mode_of(&self, subject: &str) -> bool {
+        self.has_modes && !subject.is_empty()
+    }
+
     /// The contexts and settings of the source that Thalweg does not have, one sentence each.
     pub fn left_out(&self) -> impl Iterator<Item = &str> {
         self.left_out.values().map(String::as_str)
     }
 
-    /// Whether the source has never had a version or a setting.
+    /// Whether the source has never had a version or a setting, and has skipped no id.
     pub fn is_empty(&self) -> bool {
-        self.state.versions.is_empty() && self.removed.is_empty() && self.configured.is_empty()
+        self.state.highest_id == 0 && self.removed.is_empty() && self.configured.is_empty()
     }
 }
 
@@ -95,6 +109,16 @@ impl Registry {
     pub fn mirror(&self, source: &SourceRegistry) -> Result<Change<Vec<String>>, ApiError> {
         let mut draft = Draft::new(self);
         let mut problems = Vec::new();
+        // The source may have changed a read-only subject in between.
+        for subject in source.followed_settings().filter(|subject| source.has_mode_of(subject)) {
+            let writable = v1::SubjectSettings {
+                mode: v1::SubjectMode::Unspecified.into(),
+                ..self.own_settings(subject)
+            };
+            replace_settings(&mut draft, subject, writable)?;
+        }
+        let mode_records = draft.records.len();
+
         // A schema has a higher id than those that it references, so it is removed before them.
         let mut removed = Vec::from_iter(source.removed.iter());
         removed.retain(|((subject, _), _)| !source.released.contains(subject));
@@ -131,8 +155,15 @@ impl Registry {
         };
         problems.extend(failures);
 
-        for subject in source.configured.iter().filter(|subject| !source.released.contains(*subject)) {
-            if let Err(error) = replace_settings(&mut draft, subject, source.state.own_settings(subject)) {
+        if draft.records.len() == mode_records {
+            draft = Draft::new(self);
+        }
+        for subject in source.followed_settings() {
+            let mut wanted = source.state.own_settings(subject);
+            if !source.has_mode_of(subject) {
+                wanted.mode = self.own_settings(subject).mode;
+            }
+            if let Err(error) = replace_settings(&mut draft, subject, wanted) {
                 problems.push(format!("the settings of subject {subject:?}: {}", error.message));
             }
         }
@@ -161,11 +192,8 @@ impl Registry {
     }
 }
 
-/// Gives a subject the settings of the source, except for the mode: a source is often made read-only for the move.
-fn replace_settings(draft: &mut Draft, subject: &str, source: v1::SubjectSettings) -> Result<(), ApiError> {
-    let own = draft.state.own_settings(subject);
-    let wanted = v1::SubjectSettings { mode: own.mode, ..source };
-    if wanted == own {
+fn replace_settings(draft: &mut Draft, subject: &str, wanted: v1::SubjectSettings) -> Result<(), ApiError> {
+    if wanted == draft.state.own_settings(subject) {
         return Ok(());
     }
     check_settings(subject, wanted)?;

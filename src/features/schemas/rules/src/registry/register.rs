@@ -34,6 +34,24 @@ impl Registry {
         self.register_in(IdRange::ApartFromSource, request, rights)
     }
 
+    /// Like [`Self::register`] for the subject of a topic that another cluster owns. It adds no version, because that
+    /// cluster can give the same number to another one.
+    pub fn register_without_change(
+        &self,
+        request: &v1::RegisterSchemaRequest,
+        rights: &dyn Rights,
+    ) -> Result<Change<v1::RegisterSchemaResponse>, ApiError> {
+        let change = self.register(request, rights)?;
+        if change.records.is_empty() {
+            return Ok(change);
+        }
+        Err(forbidden(format!(
+            "subject {:?} belongs to a mirror topic or a fenced topic; register the schema in the cluster that takes \
+             its writes",
+            request.subject
+        )))
+    }
+
     fn register_in(
         &self,
         range: IdRange,
