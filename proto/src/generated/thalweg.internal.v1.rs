@@ -6931,6 +6931,9 @@ pub struct ExportStateResponse {
     /// Only the feature knows what it means.
     #[prost(bytes = "bytes", tag = "2")]
     pub part: ::prost::bytes::Bytes,
+    /// Set in a message without a part, if one of the topics is a mirror topic itself.
+    #[prost(bool, tag = "3")]
+    pub is_standby: bool,
 }
 /// The rules that a mirror wants.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

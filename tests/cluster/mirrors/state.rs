@@ -269,3 +269,15 @@ fn a_failback_keeps_a_denial_together_with_the_permission_that_it_limits() {
     assert!(first.ok("mirror promote back -o json").contains("keeps 2 access rules"));
     assert!(first.ok("acl list").contains("deny user:ann"));
 }
+
+#[test]
+#[ignore = "slow"]
+fn the_last_cluster_of_a_chain_says_that_its_source_can_lag_too() {
+    let first = Site::with_topic(&[]);
+    let second = first.mirrored();
+    await_copy(&first, &second, "t");
+    let third = second.mirrored();
+    await_text(&third, "mirror describe m", "the source is a standby itself");
+    assert!(third.ok("mirror promote m --force -o json").contains("the source is a standby itself"));
+    assert!(!second.ok("mirror describe m").contains("standby itself"));
+}

@@ -83,6 +83,17 @@ async fn send_state(
     if request.kinds.iter().any(|name| KINDS.iter().all(|kind| kind.name() != name)) {
         return Err(ApiError::new(ErrorCode::Unsupported, "a kind of state is not known"));
     }
+    let send_message = |message: ExportStateResponse| async move {
+        let sent = sender.send_timeout(Ok(message), STALL_TIME).await;
+        sent.map_err(|_| ApiError::new(ErrorCode::Throttled, "the mirror reads too slowly"))
+    };
+    let is_standby = topics
+        .iter()
+        .filter_map(|topic| image.topic_by_id(topic.id))
+        .any(|topic| topic.unpromoted_mirror().is_some());
+    if is_standby {
+        send_message(ExportStateResponse { is_standby, ..Default::default() }).await?;
+    }
     for kind in KINDS.into_iter().filter(|kind| request.kinds.iter().any(|name| name == kind.name())) {
         let state = mirrors.states.of(kind);
         if request.is_final {
@@ -92,9 +103,8 @@ async fn send_state(
         let send = async {
             while let Some(part) = receiver.recv().await {
                 access.charge_read_quota(part.len());
-                let sent = sender
-                    .send_timeout(Ok(ExportStateResponse { kind: kind.name().to_owned(), part }), STALL_TIME);
-                sent.await.map_err(|_| ApiError::new(ErrorCode::Throttled, "the mirror reads too slowly"))?;
+                send_message(ExportStateResponse { kind: kind.name().to_owned(), part, is_standby: false })
+                    .await?;
             }
             Ok(())
         };

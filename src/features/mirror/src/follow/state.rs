@@ -25,6 +25,8 @@ const MAX_PAUSE_FOR_SIZE: Duration = Duration::from_secs(60);
 const BYTES_PER_SECOND: usize = 1 << 20;
 /// The start of each problem with the state.
 pub const SUBJECT: &str = "queues, filters and delayed records";
+/// The note of a mirror in a chain.
+const SOURCE_IS_STANDBY: &str = "the source is a standby itself; its own lag and age add to those shown here";
 
 /// Ends of all copied topics that this cluster has reached, and a time before they were read.
 pub type Reached = Option<(Instant, LogEnds)>;
@@ -123,7 +125,12 @@ impl Round<'_> {
 
         let request = self.request(replacements.iter().map(|(kind, _)| *kind));
         let mut bytes = 0;
-        let add = |ExportStateResponse { kind, part }| {
+        let mut findings = Findings::default();
+        let add = |ExportStateResponse { kind, part, is_standby }| {
+            if is_standby {
+                findings.notes.push(SOURCE_IS_STANDBY.to_owned());
+                return Ok(());
+            }
             bytes += part.len();
             let found = replacements.iter_mut().find(|(own, _)| *own == kind);
             let (_, replacement) =
@@ -139,7 +146,6 @@ impl Round<'_> {
             let changed = || Problem::transient(format!("{SUBJECT}: topic {} has changed", topic.name));
             topic.ends = found.ok_or_else(changed)?.offsets.clone();
         }
-        let mut findings = Findings::default();
         for (_, replacement) in replacements {
             let replaced = replacement.apply(&with_ends).await;
             let warnings =
