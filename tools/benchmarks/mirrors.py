@@ -152,6 +152,14 @@ def fill(source: Admin, partitions: int) -> None:
     source.call("OffsetCommit", "readers", group_id="readers", topics=[{"name": "events", "partitions": offsets}])
 
 
+def add_queues(source: servers.Cluster, count: int) -> None:
+    """Each queue gets a topic with one partition, and finishes half of its 100 jobs."""
+    for number in range(count):
+        source.run(f"topic create jobs-{number} --partitions 1")
+        source.run(f"produce jobs-{number}", "job\n" * 100)
+        source.run(f"queue work workers-{number} jobs-{number} --max-records 50")
+
+
 def switch_over(settings: Settings, source_bootstrap: str) -> float:
     """Returns the seconds from the start of the promotion until each partition has accepted a write."""
     partitions = settings.size(1_000, 20)
@@ -177,6 +185,7 @@ def switchover(settings: Settings) -> Table:
 
     def from_thalweg() -> float:
         with three_brokers(settings) as source:
+            add_queues(source, settings.size(100, 2))
             return switch_over(settings, source.kafka_bootstrap())
 
     def from_kafka() -> float:
