@@ -46,6 +46,8 @@ type ClientOptions struct {
 	Logger *slog.Logger
 	// Avro lets [Client.Encode] and [Client.Decode] use Avro. Set it to avrocodec.New.
 	Avro Codec
+	// AvroResolver lets [Client.DecodeAs] read with your own Avro schema. Set it to avrocodec.Resolve.
+	AvroResolver Resolver
 	// JSON lets [Client.Encode] check JSON values against their schema. Set it to jsoncodec.New. Default: no check.
 	JSON Codec
 }
@@ -75,6 +77,7 @@ type Client struct {
 	clock       clock
 	failures    failureLog
 	avro, json  Codec
+	resolver    Resolver
 	schemas     schemaCache
 	// The newest failure of any call.
 	lastFailure atomic.Pointer[Error]
@@ -105,7 +108,7 @@ func NewClient(addresses string, options *ClientOptions) (*Client, error) {
 	c.failures.log = c.log
 	c.transport, c.lookupDue = transport, make(chan struct{}, 1)
 	c.allowsPlaintext = o.AllowPlaintextCredentials || os.Getenv("THALWEG_ALLOW_PLAINTEXT_CREDENTIALS") == "true"
-	c.avro, c.json, c.schemas.entries = o.Avro, o.JSON, map[schemaKey]*schemaEntry{}
+	c.avro, c.json, c.resolver, c.schemas.entries = o.Avro, o.JSON, o.AvroResolver, map[schemaKey]*schemaEntry{}
 	c.clock.start(c.ctx)
 	for address := range strings.SplitSeq(cmp.Or(addresses, os.Getenv("THALWEG_BOOTSTRAP"), "127.0.0.1:9292"), ",") {
 		opened, err := c.open(strings.TrimSpace(address))

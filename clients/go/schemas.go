@@ -27,7 +27,7 @@ const schemaCacheEntries = 1000
 // The registry knows the Protobuf files in these folders.
 var knownFiles = []string{"google/protobuf/", "google/type/", "confluent/"}
 
-// Schema is an Avro schema or a JSON Schema, for [Client.Encode]. Do not change it after its first use.
+// Schema is an Avro schema or a JSON Schema, for [Client.Encode] and [Client.DecodeAs]. Do not change it after its first use.
 type Schema struct {
 	// Format is "avro" or "json".
 	Format     string
@@ -49,11 +49,34 @@ type SchemaReference struct {
 // "thalweg:///". The module clients/go/codecs has two codecs.
 type Codec func(text string, references iter.Seq2[string, string]) (encode func(value any) ([]byte, error), decode func(payload []byte, target any) error, err error)
 
-// schemaKey is a key of the cache: a subject and a schema for writing, or an id or a GUID for reading.
+// Resolver returns the function that reads the payloads of a writer's Avro schema as values of a reader's schema. The
+// references are as for a [Codec].
+type Resolver func(writer string, writerReferences iter.Seq2[string, string], reader string, readerReferences iter.Seq2[string, string]) (decode func(payload []byte, target any) error, err error)
+
+// schemaKey is a key of the cache: a subject for writing, or an id or a GUID for reading, and the caller's schema.
 type schemaKey struct {
 	subject, format, text, references string
 	message                           protoreflect.MessageDescriptor
 	name                              string
+}
+
+func keyOf(schema *Schema) (key schemaKey) {
+	if schema != nil {
+		key.format, key.text = schema.Format, schema.Text
+		if schema.References != nil {
+			key.references = fmt.Sprint(schema.References)
+		}
+	}
+	return key
+}
+
+// message returns the schema in the form of the API.
+func (s *Schema) message() *pb.Schema {
+	given := &pb.Schema{Format: pb.SchemaFormat(pb.SchemaFormat_value["SCHEMA_FORMAT_"+strings.ToUpper(s.Format)]), Text: s.Text}
+	for _, one := range s.References {
+		given.References = append(given.References, &pb.SchemaReference{Name: one.Name, Subject: one.Subject, Version: cmp.Or(one.Version, -1)})
+	}
+	return given
 }
 
 // schemaEntry encodes or decodes with one schema. Its other fields are set before done is closed.
@@ -80,13 +103,9 @@ func (c *Client) Encode(ctx context.Context, subject string, value any, schema *
 	if v := reflect.ValueOf(value); value == nil || v.Kind() == reflect.Pointer && v.IsNil() {
 		return nil, nil
 	}
-	key := schemaKey{subject: subject}
-	if schema != nil {
-		key.format, key.text = schema.Format, schema.Text
-		if schema.References != nil {
-			key.references = fmt.Sprint(schema.References)
-		}
-	} else if message, ok := value.(proto.Message); ok {
+	key := keyOf(schema)
+	key.subject = subject
+	if message, ok := value.(proto.Message); ok && schema == nil {
 		key.message = message.ProtoReflect().Descriptor()
 	}
 	entry, err := c.cachedSchema(ctx, key, func(e *schemaEntry) *Error { return c.loadEncoder(e, key, schema) })
@@ -112,15 +131,29 @@ func (p *Producer) SendValue(ctx context.Context, key []byte, value any, schema 
 // Decode reads the value of a record with the schema that it names. The target is a pointer, and for Protobuf a message
 // of the record's type. A null leaves it unchanged. Data that does not fit fails with a [Permanent] INVALID_RECORD.
 func (c *Client) Decode(ctx context.Context, record *Record, target any) error {
-	return c.decodeData(ctx, "value", record.Value, record.Header("__value_schema_id"), target)
+	return c.DecodeAs(ctx, record, nil, target)
 }
 
 // DecodeKey is [Client.Decode] for the key.
 func (c *Client) DecodeKey(ctx context.Context, record *Record, target any) error {
-	return c.decodeData(ctx, "key", record.Key, record.Header("__key_schema_id"), target)
+	return c.DecodeKeyAs(ctx, record, nil, target)
 }
 
-func (c *Client) decodeData(ctx context.Context, part string, data, header []byte, target any) error {
+// DecodeAs is [Client.Decode] with your own Avro schema. Records of other versions get its form, with its defaults and
+// aliases. It needs [ClientOptions].AvroResolver.
+func (c *Client) DecodeAs(ctx context.Context, record *Record, reader *Schema, target any) error {
+	return c.decodeData(ctx, "value", record.Value, record.Header("__value_schema_id"), reader, target)
+}
+
+// DecodeKeyAs is [Client.DecodeAs] for the key.
+func (c *Client) DecodeKeyAs(ctx context.Context, record *Record, reader *Schema, target any) error {
+	return c.decodeData(ctx, "key", record.Key, record.Header("__key_schema_id"), reader, target)
+}
+
+func (c *Client) decodeData(ctx context.Context, part string, data, header []byte, reader *Schema, target any) error {
+	if reader != nil && reader.Format != "avro" {
+		return &Error{Code: "INVALID_REQUEST", Message: "a reader's schema must be Avro"}
+	}
 	if data == nil {
 		return nil
 	}
@@ -134,8 +167,9 @@ func (c *Client) decodeData(ctx context.Context, part string, data, header []byt
 	if len(source) < size || source[0] > 1 {
 		return Permanent(&Error{Code: "INVALID_RECORD", Message: "the " + part + " names no schema"})
 	}
-	key := schemaKey{name: string(source[1:size])}
-	entry, err := c.cachedSchema(ctx, key, func(e *schemaEntry) *Error { return c.loadDecoder(e, []byte(key.name)) })
+	key := keyOf(reader)
+	key.name = string(source[1:size])
+	entry, err := c.cachedSchema(ctx, key, func(e *schemaEntry) *Error { return c.loadDecoder(e, []byte(key.name), reader) })
 	if err != nil {
 		return err
 	}
@@ -202,11 +236,7 @@ func (c *Client) loadEncoder(entry *schemaEntry, key schemaKey, schema *Schema) 
 	case schema == nil:
 		version, err = c.schemaVersion(&pb.GetSchemaVersionRequest{Subject: key.subject})
 	case schema.Format == "avro" || schema.Format == "json":
-		given := &pb.Schema{Format: pb.SchemaFormat(pb.SchemaFormat_value["SCHEMA_FORMAT_"+strings.ToUpper(schema.Format)]), Text: schema.Text}
-		for _, one := range schema.References {
-			given.References = append(given.References, &pb.SchemaReference{Name: one.Name, Subject: one.Subject, Version: cmp.Or(one.Version, -1)})
-		}
-		version, err = c.registerSchema(key.subject, given)
+		version, err = c.registerSchema(key.subject, schema.message())
 	default:
 		err = &Error{Code: "INVALID_REQUEST", Message: `the format of a schema must be "avro" or "json"`}
 	}
@@ -248,7 +278,7 @@ func (c *Client) loadJSONEncoder(entry *schemaEntry, subject string, schema *pb.
 	return nil
 }
 
-func (c *Client) loadDecoder(entry *schemaEntry, name []byte) *Error {
+func (c *Client) loadDecoder(entry *schemaEntry, name []byte, reader *Schema) *Error {
 	request, found := &pb.GetSchemaRequest{Id: int32(binary.BigEndian.Uint32(name)), AsDescriptor: true}, &pb.GetSchemaResponse{}
 	if len(name) > 4 {
 		request.Guid = fmt.Sprintf("%x-%x-%x-%x-%x", name[:4], name[4:6], name[6:8], name[8:10], name[10:])
@@ -257,6 +287,9 @@ func (c *Client) loadDecoder(entry *schemaEntry, name []byte) *Error {
 		return err
 	}
 	entry.id = found.Id
+	if reader != nil {
+		return c.resolve(entry, found.Schema, reader.message())
+	}
 	var indexes map[string][][]byte
 	switch found.Schema.GetFormat() {
 	case pb.SchemaFormat_SCHEMA_FORMAT_PROTOBUF:
@@ -292,6 +325,34 @@ func (c *Client) compile(entry *schemaEntry, codec Codec, schema *pb.Schema) *Er
 		return &Error{Code: "UNSUPPORTED", Message: "Avro needs a codec; set ClientOptions.Avro to avrocodec.New"}
 	}
 	var failure *Error
+	var cause error
+	entry.encode, entry.decode, cause = codec(schema.Text, c.references(schema, &failure))
+	if failure == nil && cause != nil {
+		return unusableSchema(cause)
+	}
+	return failure
+}
+
+// resolve gives a writer's and a reader's schema to the resolver.
+func (c *Client) resolve(entry *schemaEntry, writer, reader *pb.Schema) *Error {
+	if c.resolver == nil {
+		return &Error{Code: "UNSUPPORTED", Message: "a reader's schema needs a resolver; set ClientOptions.AvroResolver to avrocodec.Resolve"}
+	}
+	if format := writer.GetFormat(); format == pb.SchemaFormat_SCHEMA_FORMAT_PROTOBUF || format == pb.SchemaFormat_SCHEMA_FORMAT_JSON {
+		entry.decode = func([]byte, any) error { return errors.New("it is not Avro, but the reader's schema is") }
+		return nil
+	}
+	var failure *Error
+	var cause error
+	entry.decode, cause = c.resolver(writer.Text, c.references(writer, &failure), reader.Text, c.references(reader, &failure))
+	if failure == nil && cause != nil {
+		return unusableSchema(cause)
+	}
+	return failure
+}
+
+// references yields the schemas that a schema uses. If the registry fails, it ends early and sets failure.
+func (c *Client) references(schema *pb.Schema, failure **Error) iter.Seq2[string, string] {
 	seen := map[string]bool{}
 	var walk func(*pb.Schema, string, func(string, string) bool) bool
 	walk = func(schema *pb.Schema, address string, yield func(string, string) bool) bool {
@@ -304,20 +365,15 @@ func (c *Client) compile(entry *schemaEntry, codec Codec, schema *pb.Schema) *Er
 				continue
 			}
 			seen[name] = true
-			var used *pb.SchemaVersion
-			used, failure = c.schemaVersion(&pb.GetSchemaVersionRequest{Subject: one.Subject, Version: &one.Version, IncludeDeleted: true})
-			if failure != nil || !walk(used.Schema, name, yield) || !yield(name, used.Schema.GetText()) {
+			used, err := c.schemaVersion(&pb.GetSchemaVersionRequest{Subject: one.Subject, Version: &one.Version, IncludeDeleted: true})
+			*failure = cmp.Or(*failure, err)
+			if err != nil || !walk(used.Schema, name, yield) || !yield(name, used.Schema.GetText()) {
 				return false
 			}
 		}
 		return true
 	}
-	var cause error
-	entry.encode, entry.decode, cause = codec(schema.Text, func(yield func(string, string) bool) { walk(schema, "", yield) })
-	if failure == nil && cause != nil {
-		return unusableSchema(cause)
-	}
-	return failure
+	return func(yield func(string, string) bool) { walk(schema, "", yield) }
 }
 
 // resolveRef makes a $ref of the JSON Schema with this address and text absolute. It skips malformed parts.

@@ -66,16 +66,24 @@ def otel_sdk(library: str) -> dict[str, str]:
     return {"OTEL_SDK_FOLDER": str(python_packages("opentelemetry", "opentelemetry-sdk==1.46.2"))}
 
 
+def go_program(module: Path, package: str, name: str) -> list[str]:
+    """Builds a driver in Go. Returns its command."""
+    program = ROOT / "target/clients" / name
+    with _installing:
+        subprocess.run(["go", "build", "-o", program, package], cwd=module, check=True)
+    return [str(program)]
+
+
 def build(library: str) -> list[str]:
     """Builds a library and its driver. Returns the driver's command."""
     if library in ("python", "asyncio"):
+        # Both tools share one environment.
+        tool("fastavro")
         python = tool("python-grpc")
         folder = ROOT / "clients/python"
         return ["env", f"PYTHONPATH={folder}/src", python, f"{folder}/conformance/{library}_driver.py"]
     if library == "go":
-        program = ROOT / "target/clients/go-driver"
-        subprocess.run(["go", "build", "-o", program, "./internal/conformance"], cwd=ROOT / "clients/go", check=True)
-        return [str(program)]
+        return go_program(ROOT / "clients/go", "./internal/conformance", "go-driver")
     if library == "typescript":
         # This compiles the library only if it has changed, so it does not disturb examples that run.
         subprocess.run([ROOT / "examples/node/run.sh", "--build"], check=True)

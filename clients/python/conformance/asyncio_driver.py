@@ -6,6 +6,7 @@ import signal
 import sys
 from contextlib import suppress
 
+import avro_values
 import events
 from events import emit, emit_error, emit_record, job, options, topic
 
@@ -224,6 +225,23 @@ async def administration(client):
     await client.configure_topic(topic, {"retention.ms": "5000000", "segment.ms": None})
     answer = client.stub(AdminServiceStub).DescribeTopics(DescribeTopicsRequest(names=[topic]))
     events.emit_settings(await client.describe_topic(topic), await client.topic_configs(topic), answer)
+
+
+async def avro(client):
+    async with client.producer(topic) as producer:
+        for number, line in enumerate(map(json.loads, sys.stdin)):
+            subject, schema = f"{topic}-{number}", thalweg.Schema("avro", line["schema"])
+            try:
+                if "from" in line:
+                    [record] = [one async for one in client.read(line["from"], until_end=True)]
+                    value = await client.decode(record, schema)
+                else:
+                    value = avro_values.value_of(line)
+                    await client.encode(subject, value, schema)
+            except thalweg.Error as error:
+                emit_error("failed", error, name=line["name"])
+            else:
+                await producer.send(await client.encode(subject, value, schema), key=line["name"])
 
 
 async def testing(_):

@@ -8,6 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
+import avro_values
 import events
 from events import emit, emit_error, emit_record, job, options, topic
 
@@ -220,6 +221,23 @@ def administration(client):
     client.configure_topic(topic, {"retention.ms": "5000000", "segment.ms": None})
     answer = client.stub(AdminServiceStub).DescribeTopics(DescribeTopicsRequest(names=[topic]))
     events.emit_settings(client.describe_topic(topic), client.topic_configs(topic), answer)
+
+
+def avro(client):
+    with client.producer(topic) as producer:
+        for number, line in enumerate(map(json.loads, sys.stdin)):
+            subject, schema = f"{topic}-{number}", thalweg.Schema("avro", line["schema"])
+            try:
+                if "from" in line:
+                    [record] = client.read(line["from"], until_end=True)
+                    value = client.decode(record, schema)
+                else:
+                    value = avro_values.value_of(line)
+                    client.encode(subject, value, schema)
+            except thalweg.Error as error:
+                emit_error("failed", error, name=line["name"])
+            else:
+                producer.send(client.encode(subject, value, schema), key=line["name"])
 
 
 def testing(_):

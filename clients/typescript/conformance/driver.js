@@ -379,6 +379,26 @@ const jobs = {
     await server.stop();
   },
 
+  async avro() {
+    const toDate = (text) => new Date(text);
+    const kinds = { decimal: String, bytes: Buffer.from, instant: toDate, date: toDate, float: Number };
+    const lines = await Array.fromAsync(createInterface({ input: process.stdin }), (line) => JSON.parse(line));
+    const producer = client.producer(topic);
+    for (const [number, { name, schema: source, from, kind, text }] of lines.entries()) {
+      const [subject, schema] = [`${topic}-${number}`, { format: "avro", text: source }];
+      let value = kind && { a: kinds[kind](text) };
+      try {
+        if (kind) await client.encode(subject, value, schema);
+        else for await (const old of client.read(from, { untilEnd: true })) value = await client.decode(old, schema);
+      } catch (error) {
+        emit("failed", { name, ...describe(error) });
+        continue;
+      }
+      await producer.enqueue({ key: name, value: await client.encode(subject, value, schema) });
+    }
+    await producer.flush();
+  },
+
   async write_many() {
     const [producer, value] = [client.producer(topic, { lingerMs: job.linger_ms }), Buffer.alloc(job.size, "x")];
     emit("began");

@@ -84,20 +84,22 @@ export class Client {
   /**
    * Reads the value of a record with the schema that it names. A null is `null`. Data that does not fit fails with
    * INVALID_RECORD, after which a handler gets no further attempts.
+   *
+   * For Avro, `reader` can be your own schema. Records of other versions get its form, with its defaults and aliases.
    */
-  decode(record: ConsumerRecord): Promise<unknown>;
+  decode(record: ConsumerRecord, reader?: Schema): Promise<unknown>;
   /** Reads a Protobuf message of this type. */
   decode<Type extends DescMessage>(record: ConsumerRecord, type: Type): Promise<MessageShape<Type> | null>;
-  decode(record: ConsumerRecord, type?: DescMessage): Promise<unknown> {
-    return this.#schemas.decode(record, "value", type);
+  decode(record: ConsumerRecord, own?: Schema | DescMessage): Promise<unknown> {
+    return this.#schemas.decode(record, "value", own);
   }
 
   /** Like `decode`, for the key. */
-  decodeKey(record: ConsumerRecord): Promise<unknown>;
+  decodeKey(record: ConsumerRecord, reader?: Schema): Promise<unknown>;
   /** Reads a key that is a Protobuf message of this type. */
   decodeKey<Type extends DescMessage>(record: ConsumerRecord, type: Type): Promise<MessageShape<Type> | null>;
-  decodeKey(record: ConsumerRecord, type?: DescMessage): Promise<unknown> {
-    return this.#schemas.decode(record, "key", type);
+  decodeKey(record: ConsumerRecord, own?: Schema | DescMessage): Promise<unknown> {
+    return this.#schemas.decode(record, "key", own);
   }
 
   /** Creates a topic. */

@@ -1,7 +1,8 @@
-// Replacements for the types of avsc that would change a value.
+// Replacements for the types of avsc that would change a value, also when they read the values of another schema.
 
 import { isUtf8 } from "node:buffer";
 import type { Schema, Type } from "avsc";
+import { checkMeaning, hasAmbiguousDecimal, noteLogicalType } from "./avro-logical.js";
 
 /** The cursor of avsc. It moves past the end of a buffer that is too short. */
 interface Tap {
@@ -14,15 +15,57 @@ interface Tap {
   writeLong(value: number): void;
 }
 type ErrorHook = (value: unknown, type: unknown) => void;
-type TypeHook = (schema: unknown, options: unknown) => Type | undefined;
+type TypeHook = (schema: unknown, options: object) => Type | undefined;
+/** Reads the values of a writer's type for a reader's type. */
+interface Resolver {
+  _read(tap: Tap): unknown;
+}
+/** The method with which a reader's type fills in a resolver. */
+interface Resolving {
+  _update(resolver: Resolver, writer: Type, options: object): void;
+}
+type ResolvingClass = new (schema?: unknown, options?: object) => Type & Resolving;
+
+/** avsc would ignore logical types, and round an integer that becomes a float. */
+function keepingMeaning(base: unknown, unreadable: () => unknown): ResolvingClass {
+  return class extends (base as ResolvingClass) {
+    _update(resolver: Resolver, writer: Type, options: object): void {
+      super._update(resolver, writer, options);
+      if (!resolver._read) return;
+      checkMeaning(writer, this);
+      if (!["float", "double"].includes(this.typeName) || !["int", "long"].includes(writer.typeName)) return;
+      resolver._read = (tap) => {
+        const value = readLong(tap);
+        if (value === undefined) return unreadable();
+        if (this.typeName === "float" && Math.fround(value) !== value) throw new Error(`a float cannot hold ${value}`);
+        return value;
+      };
+    }
+  };
+}
+
+/** avsc would take the first branch that can read the writer's type, even if a later one has that very type. */
+function preferringSameBranch(base: unknown): ResolvingClass {
+  return class extends (base as ResolvingClass) {
+    declare readonly types: Type[];
+    _update(resolver: Resolver, writer: Type, options: object): void {
+      const same = this.types.find((branch) => branch.branchName === writer.branchName);
+      // The union would hide the reason of a failure.
+      same?.createResolver(writer, options);
+      super._update.call(same ? { types: [same] } : this, resolver, writer, options);
+    }
+  };
+}
 
 /**
  * Returns the `typeHook` for avsc. If JavaScript cannot hold a stored value, its type reads the result of `unreadable`.
  * @internal
  */
-export function exactTypes({ types }: typeof import("avsc"), unreadable: () => unknown): TypeHook {
+export function exactTypes(avsc: typeof import("avsc"), unreadable: () => unknown): TypeHook {
+  const { types } = avsc;
+  const keeping = (base: unknown): ResolvingClass => keepingMeaning(base, unreadable);
   /** avsc would write a number that is too large as infinity. */
-  class Float extends types.FloatType {
+  class Float extends keeping(types.FloatType) {
     _check(value: unknown, _flags: number, hook?: ErrorHook): boolean {
       const fits = typeof value === "number" && Number.isFinite(value) === Number.isFinite(Math.fround(value));
       if (!fits) hook?.(value, this);
@@ -30,7 +73,7 @@ export function exactTypes({ types }: typeof import("avsc"), unreadable: () => u
     }
   }
   /** avsc would lose the sign below -2^52, because the sign and the magnitude do not fit into one number. */
-  class Long extends types.LongType {
+  class Long extends keeping(types.LongType) {
     _check(value: unknown, _flags: number, hook?: ErrorHook): boolean {
       if (!Number.isSafeInteger(value)) hook?.(value, '"long", and a safe integer');
       return Number.isSafeInteger(value);
@@ -45,7 +88,7 @@ export function exactTypes({ types }: typeof import("avsc"), unreadable: () => u
     }
   }
   /** avsc would replace invalid UTF-8. */
-  class Text extends types.StringType {
+  class Text extends keeping(types.StringType) {
     _read(tap: Tap): unknown {
       return readText(tap) ?? unreadable();
     }
@@ -56,13 +99,33 @@ export function exactTypes({ types }: typeof import("avsc"), unreadable: () => u
       return readMap(tap, () => this.valuesType._read(tap)) ?? unreadable();
     }
   }
+  const scalars = new Map<unknown, ResolvingClass>([
+    ["int", keeping(types.IntType)],
+    ["long", Long],
+    ["float", Float],
+    ["double", keeping(types.DoubleType)],
+    ["string", Text],
+    ["bytes", keeping(types.BytesType)],
+  ]);
+  const Fixed = keeping(types.FixedType);
+  const Wrapped = preferringSameBranch(types.WrappedUnionType);
+  const Unwrapped = preferringSameBranch(types.UnwrappedUnionType);
+  const union = (schema: Schema[], options: object): Type => {
+    const branches = schema.map((branch) => avsc.Type.forSchema(branch, options));
+    const isWrapped = avsc.Type.forSchema(branches as unknown as Schema).typeName === "union:wrapped";
+    return new (isWrapped || hasAmbiguousDecimal(branches) ? Wrapped : Unwrapped)(branches, options);
+  };
   return (schema, options) => {
+    if (Array.isArray(schema)) return union(schema, options);
+    const Scalar = scalars.get(schema);
+    if (typeof schema === "string") return Scalar && new Scalar();
     refusePrototypeField(schema);
-    const name = typeof schema === "string" ? schema : (schema as { type?: unknown }).type;
-    if (name === "float") return new Float();
-    if (name === "long") return new Long();
-    if (name === "string") return new Text();
-    return name === "map" && schema !== name ? new Entries(schema as Schema, options) : undefined;
+    const attributes = schema as Record<string, unknown>;
+    if (attributes.type === "map") return new Entries(schema as Schema, options);
+    const Class = scalars.get(attributes.type);
+    const type = attributes.type === "fixed" ? new Fixed(schema, options) : Class && new Class();
+    if (type) noteLogicalType(type, attributes);
+    return type;
   };
 }
 

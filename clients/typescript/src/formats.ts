@@ -2,6 +2,8 @@
 
 import { type DescMessage, fromBinary, type Message, toBinary } from "@bufbuild/protobuf";
 import type { DescriptorProto, FileDescriptorProto } from "@bufbuild/protobuf/wkt";
+import type { Type } from "avsc";
+import { fromStored, toStored } from "./avro-logical.js";
 import type { Logger } from "./connection.js";
 import { ThalwegError } from "./error.js";
 import { exactTypes } from "./exact-avro.js";
@@ -19,6 +21,8 @@ export type References = (resolve: Resolve) => AsyncIterable<[name: string, text
 
 /** Stands for a stored Avro value that JavaScript cannot hold. No type accepts it, so validation finds its field. */
 const UNREADABLE = Symbol("unreadable");
+/** Whether the payload that is being read has such a value. */
+let isUnreadable = false;
 
 /** Imports a package if it is installed. The name is a variable, so that bundlers do not need the package. */
 async function optional<Module>(name: string): Promise<Module | undefined> {
@@ -46,37 +50,74 @@ function withValidNames<Schema>(schema: Schema): Schema {
   return copy as Schema;
 }
 
-/** Returns the functions that write and read the values of an Avro schema. */
-export async function avro(text: string, references: References): Promise<[Encode, Decode]> {
+/** A parsed Avro schema. */
+interface AvroSchema {
+  type: Type;
+  /** Whether it may have logical types. The values of other schemas need no conversion. */
+  isLogical: boolean;
+  /** Whether the whole schema is `bytes`. Confluent's serializers then write no length. */
+  isBare: boolean;
+}
+
+async function parseAvro(text: string, references: References): Promise<AvroSchema> {
   const avsc = await optional<typeof import("avsc")>("avsc");
   if (!avsc) throw new ThalwegError("UNSUPPORTED", "Avro needs the package avsc; install it");
-  let isUnreadable = false;
   const typeHook = exactTypes(avsc, () => {
     isUnreadable = true;
     return UNREADABLE;
   });
   const options = { registry: {}, omitRecordMethods: true, typeHook };
-  for await (const [, used] of references((name) => name))
-    avsc.Type.forSchema(withValidNames(JSON.parse(used)), options);
-  const type = avsc.Type.forSchema(withValidNames(JSON.parse(text)), options);
-  // Confluent's serializers write no length if the whole schema is `bytes`.
-  const isBare = type.typeName === "bytes";
-  const errorHook = (path: string[], value: unknown, expected: unknown): never => {
-    const rule = value === UNREADABLE ? "a safe integer or valid UTF-8" : expected;
-    throw new Error(`${["value", ...path].join(".")} must be ${rule}`);
+  let isLogical = false;
+  const parse = (source: string): Type => {
+    isLogical ||= source.includes("logicalType");
+    return avsc.Type.forSchema(withValidNames(JSON.parse(source)), options);
   };
-  const encode: Encode = (value) => {
+  for await (const [, used] of references((name) => name)) parse(used);
+  const type = parse(text);
+  return { type, isLogical, isBare: type.typeName === "bytes" };
+}
+
+function errorHook(path: string[], value: unknown, expected: unknown): never {
+  const rule = value === UNREADABLE ? "a safe integer or valid UTF-8" : expected;
+  throw new Error(`${["value", ...path].join(".")} must be ${rule}`);
+}
+
+function avroDecoder(writer: AvroSchema, { type, isLogical }: AvroSchema, resolver?: object): Decode {
+  return (payload) => {
+    isUnreadable = false;
+    const value: unknown = type.fromBuffer(writer.isBare ? writer.type.toBuffer(payload) : payload, resolver);
+    if (isUnreadable) type.isValid(value, { errorHook });
+    return isLogical ? fromStored(type, value) : value;
+  };
+}
+
+/** Returns the functions that write and read the values of an Avro schema. */
+export async function avro(text: string, references: References): Promise<[Encode, Decode]> {
+  const schema = await parseAvro(text, references);
+  const { type, isLogical, isBare } = schema;
+  const encode: Encode = (given) => {
+    const value = isLogical ? toStored(type, given) : given;
     type.isValid(value, { errorHook, noUndeclaredFields: true });
     checkPlainData(value, "value");
     return isBare ? (value as Buffer) : type.toBuffer(value);
   };
-  const decode: Decode = (payload) => {
-    isUnreadable = false;
-    const value: unknown = isBare ? payload : type.fromBuffer(payload);
-    if (isUnreadable) type.isValid(value, { errorHook });
-    return value;
-  };
-  return [encode, decode];
+  return [encode, avroDecoder(schema, schema)];
+}
+
+/** Returns the function that reads the payloads of one Avro schema as values of another. */
+export async function avroResolution(
+  writerSource: [text: string, references: References],
+  readerSource: [text: string, references: References],
+): Promise<Decode> {
+  const [writer, reader] = [await parseAvro(...writerSource), await parseAvro(...readerSource)];
+  try {
+    return avroDecoder(writer, reader, reader.type.createResolver(writer.type, { ignoreNamespaces: true }));
+  } catch (mismatch) {
+    // It is the records of this writer that fail, because the reader's schema may read all others.
+    return () => {
+      throw mismatch;
+    };
+  }
 }
 
 /** Returns the function that writes JSON. It checks each value if ajv is installed, and can use the schema. */

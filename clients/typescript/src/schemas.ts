@@ -16,6 +16,7 @@ import { fromJson } from "./exact-json.js";
 import { checkProtobuf } from "./exact-protobuf.js";
 import {
   avro,
+  avroResolution,
   type Decode,
   type Encode,
   jsonEncoder,
@@ -26,7 +27,7 @@ import {
 } from "./formats.js";
 import {
   SchemaFormat,
-  type SchemaSchema,
+  SchemaSchema,
   SchemaService,
   type SchemaVersion,
   type Schema as Stored,
@@ -38,7 +39,7 @@ const CACHE_ENTRIES = 1000;
 const KNOWN_FILES = /^(google\/protobuf|google\/type|confluent)\//;
 const FORMATS = { avro: SchemaFormat.AVRO, json: SchemaFormat.JSON };
 
-/** An Avro schema or a JSON Schema, for {@link Client.encode}. Do not change it after its first use. */
+/** An Avro schema or a JSON Schema, for {@link Client.encode} and {@link Client.decode}. Do not change it after its first use. */
 export interface Schema {
   format: "avro" | "json";
   text: string;
@@ -91,14 +92,17 @@ export class Schemas {
   }
 
   /** See `Client.decode`. */
-  async decode(record: ConsumerRecord, part: "key" | "value", type?: DescMessage): Promise<unknown> {
+  async decode(record: ConsumerRecord, part: "key" | "value", own?: Schema | DescMessage): Promise<unknown> {
+    const [type, reader] = own && "typeName" in own ? [own, undefined] : [undefined, own];
+    if (reader && reader.format !== "avro") throw new ThalwegError("INVALID_REQUEST", "a reader's schema must be Avro");
     const data = record[part];
     if (!data) return null;
     const header = record.header(`__${part}_schema_id`);
     const source = header?.length ? header : data;
     const size = [5, 17][source[0] ?? 2];
     if (!size || source.length < size) throw invalidRecord(`the ${part} names no schema`);
-    const decoder = await this.#cached(source.toString("hex", 1, size), () => this.#decoder(source.subarray(1, size)));
+    const key = `${source.toString("hex", 1, size)} ${reader ? this.#keyOf(reader) : ""}`;
+    const decoder = await this.#cached(key, () => this.#decoder(source.subarray(1, size), reader));
     return decoder(source === data ? data.subarray(size) : Buffer.concat([source.subarray(size), data]), type);
   }
 
@@ -142,10 +146,7 @@ export class Schemas {
         return toBinary(schema, create(schema, value as MessageInitShape<DescMessage>));
       };
     } else {
-      const references = schema?.references?.map((one) => ({ ...one, version: one.version ?? -1 }));
-      version = await (schema
-        ? this.#register(subject, { format: FORMATS[schema.format], text: schema.text, references })
-        : this.#version({ subject }));
+      version = await (schema ? this.#register(subject, asMessage(schema)) : this.#version({ subject }));
       const stored = version.schema as Stored;
       if (stored.format === SchemaFormat.PROTOBUF) {
         throw new ThalwegError(
@@ -162,14 +163,16 @@ export class Schemas {
     return (value) => refusing(id, () => Buffer.concat([prefix, encode(value)]));
   }
 
-  async #decoder(name: Buffer): Promise<Decoder> {
+  async #decoder(name: Buffer, reader?: Schema): Promise<Decoder> {
     const guid = name.toString("hex").replace(/(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
     const request = { asDescriptor: true, ...(name.length === 4 ? { id: name.readInt32BE() } : { guid }) };
     const { id, schema } = await this.#connection.call(SchemaService.method.getSchema, request);
     const stored = schema as Stored;
     let indexes = new Map<string, Buffer[]>();
     let plain: Decode | undefined;
-    if (stored.format === SchemaFormat.PROTOBUF) {
+    if (reader) {
+      plain = await this.#resolution(id, stored, asMessage(reader));
+    } else if (stored.format === SchemaFormat.PROTOBUF) {
       indexes = messageIndexes(fromBinary(FileDescriptorProtoSchema, Buffer.from(stored.text, "base64")));
     } else if (stored.format === SchemaFormat.JSON) {
       plain = fromJson;
@@ -182,6 +185,13 @@ export class Schemas {
         if (!type) throw new ThalwegError("INVALID_REQUEST", "the data is Protobuf, so decode needs its type");
         return readMessage(data, indexes, type);
       });
+  }
+
+  #resolution(id: number, writer: Stored, reader: Stored): Promise<Decode> {
+    if (writer.format === SchemaFormat.PROTOBUF || writer.format === SchemaFormat.JSON) {
+      throw invalidRecord(`schema ${id} is not Avro, but the reader's schema is`);
+    }
+    return avroResolution([writer.text, this.#references(writer)], [reader.text, this.#references(reader)]);
   }
 
   async #version(request: { subject: string; version?: number; includeDeleted?: true }): Promise<SchemaVersion> {
@@ -220,6 +230,11 @@ export class Schemas {
       yield [name, used.text];
     }
   }
+}
+
+function asMessage({ format, text, references }: Schema): Stored {
+  const used = references?.map((one) => ({ ...one, version: one.version ?? -1 }));
+  return create(SchemaSchema, { format: FORMATS[format], text, references: used });
 }
 
 function descriptorOf(file: DescFile): string {

@@ -20,7 +20,7 @@ func connect(t *testing.T) *thalweg.Client {
 	if os.Getenv("THALWEG_BOOTSTRAP") == "" {
 		t.Fatal("THALWEG_BOOTSTRAP must name a server for tests")
 	}
-	client := get(thalweg.NewClient("", &thalweg.ClientOptions{Avro: avrocodec.New, JSON: jsoncodec.New}))
+	client := get(thalweg.NewClient("", &thalweg.ClientOptions{Avro: avrocodec.New, AvroResolver: avrocodec.Resolve, JSON: jsoncodec.New}))
 	t.Cleanup(func() { check(client.Close()) })
 	return client
 }
@@ -49,6 +49,20 @@ func TestValuesAreCheckedAndReadWithReferences(t *testing.T) {
 		_, err := client.Encode(t.Context(), outer, []map[string]any{{"id": 5}}, nil)
 		expectRefusal(t, err, "id")
 	}
+}
+
+func TestAReaderHasReferencesAndNeedsAvro(t *testing.T) {
+	client, ctx, used := connect(t), t.Context(), rand.Text()
+	newer := `{"type":"record","name":"R","fields":[{"name":"id","type":"string","default":"ü"}]}`
+	get(client.Encode(ctx, used, order{}, &thalweg.Schema{Format: "avro", Text: newer}))
+	old := get(client.Encode(ctx, rand.Text(), struct{}{}, &thalweg.Schema{Format: "avro", Text: `{"type":"record","name":"R","fields":[]}`}))
+	reader := &thalweg.Schema{Format: "avro", Text: `["null","R"]`, References: []thalweg.SchemaReference{{Name: "R", Subject: used}}}
+	var read *order
+	if check(client.DecodeKeyAs(ctx, &thalweg.Record{Key: old}, reader, &read)); read.ID != "ü" {
+		t.Fatal(read)
+	}
+	other := get(client.Encode(ctx, rand.Text(), 1, &thalweg.Schema{Format: "json", Text: `{"type":"integer"}`}))
+	expectRefusal(t, client.DecodeAs(ctx, &thalweg.Record{Value: other}, reader, &read), "not Avro")
 }
 
 func TestAvroBytesHaveNoLength(t *testing.T) {

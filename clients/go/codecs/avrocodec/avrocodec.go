@@ -1,12 +1,15 @@
-// Package avrocodec lets Thalweg's client write and read Avro. Set thalweg.ClientOptions.Avro to [New].
+// Package avrocodec lets Thalweg's client write and read Avro. Set thalweg.ClientOptions.Avro to [New], and for
+// a reader's own schema AvroResolver to [Resolve].
 //
 // It uses github.com/iskorotkov/avro, which continues hamba/avro. Values are structs with `avro` tags, or maps.
 // A value that its Avro type or its Go target cannot hold is refused. A timestamp is truncated to its schema's unit.
 package avrocodec
 
 import (
+	"cmp"
 	"encoding/binary"
 	"iter"
+	"math"
 	"reflect"
 
 	"github.com/iskorotkov/avro/v2"
@@ -16,7 +19,12 @@ import (
 const (
 	maxBytes = 64 << 20
 	maxItems = 16 << 20
+	// maxResolvedBytes limits an array or a map after a reader's defaults are added.
+	maxResolvedBytes = 4 * maxBytes
 )
+
+// A larger float64 may have lost digits.
+const maxSafeInteger = 1<<53 - 1
 
 var (
 	readAPI     = avro.Config{MaxByteSliceSize: maxBytes, MaxSliceAllocSize: maxItems, MaxMapAllocSize: maxItems}.Freeze()
@@ -25,55 +33,111 @@ var (
 
 // New is a thalweg.Codec.
 func New(text string, references iter.Seq2[string, string]) (func(any) ([]byte, error), func([]byte, any) error, error) {
-	named := &avro.SchemaCache{}
-	for _, used := range references {
-		if _, err := avro.ParseWithCache(used, "", named); err != nil {
-			return nil, nil, err
-		}
-	}
-	schema, err := avro.ParseWithCache(text, "", named)
+	schema, err := parse(text, references)
 	if err != nil {
 		return nil, nil, err
 	}
-	// Confluent's serializers write no length if the whole schema is `bytes`.
-	isBare := schema.Type() == avro.Bytes
 	writeAPI := writeConfig.Freeze()
-	writeAPI.RegisterTypeConverters(avro.TypeConversionFuncs{AvroType: avro.Union, EncoderTypeConversion: widenInt})
+	for _, kind := range []avro.Type{avro.Union, avro.Int, avro.Long} {
+		writeAPI.RegisterTypeConverters(avro.TypeConversionFuncs{AvroType: kind, EncoderTypeConversion: fitNumber})
+	}
 	encode := func(value any) ([]byte, error) {
 		payload, err := writeAPI.Marshal(schema, value)
 		if err == nil {
 			err = comparison{reader: newReader(writeAPI, payload), isWrite: true}.compare(schema, reflect.ValueOf(value))
 		}
-		if err == nil && isBare {
+		if err == nil && isBare(schema) {
 			_, size := binary.Varint(payload)
 			payload = payload[size:]
 		}
 		return payload, err
 	}
-	decode := func(payload []byte, target any) error {
-		if isBare {
-			payload = append(binary.AppendVarint(nil, int64(len(payload))), payload...)
-		}
-		// Unmarshal would accept a payload that ends too early.
-		reader := newReader(readAPI, payload)
-		if reader.ReadVal(schema, target); reader.Error != nil {
-			return reader.Error
-		}
-		return comparison{reader: reader.Reset(payload)}.compare(schema, reflect.ValueOf(target).Elem())
-	}
+	decode := func(payload []byte, target any) error { return read(schema, withLength(schema, payload), target) }
 	return encode, decode, nil
+}
+
+// Resolve is a thalweg.Resolver.
+func Resolve(writerText string, writerReferences iter.Seq2[string, string], readerText string, readerReferences iter.Seq2[string, string]) (func([]byte, any) error, error) {
+	writer, err := parse(writerText, writerReferences)
+	if err != nil {
+		return nil, err
+	}
+	reader, err := parse(readerText, readerReferences)
+	if err != nil {
+		return nil, err
+	}
+	return func(payload []byte, target any) error {
+		conversion := resolution{input: newReader(readAPI, withLength(writer, payload))}
+		resolved, err := conversion.value(nil, writer, reader)
+		if err = cmp.Or(conversion.input.Error, err); err != nil {
+			return err
+		}
+		return read(reader, resolved, target)
+	}, nil
+}
+
+func parse(text string, references iter.Seq2[string, string]) (avro.Schema, error) {
+	named := &avro.SchemaCache{}
+	for _, used := range references {
+		if _, err := avro.ParseWithCache(used, "", named); err != nil {
+			return nil, err
+		}
+	}
+	return avro.ParseWithCache(text, "", named)
+}
+
+// isBare tells whether the whole schema is `bytes`. Confluent's serializers then write no length.
+func isBare(schema avro.Schema) bool {
+	return schema.Type() == avro.Bytes
+}
+
+func withLength(schema avro.Schema, payload []byte) []byte {
+	if isBare(schema) {
+		return appendBytes(nil, payload)
+	}
+	return payload
+}
+
+func read(schema avro.Schema, payload []byte, target any) error {
+	// Unmarshal would accept a payload that ends too early.
+	reader := newReader(readAPI, payload)
+	if reader.ReadVal(schema, target); reader.Error != nil {
+		return reader.Error
+	}
+	return comparison{reader: reader.Reset(payload)}.compare(schema, reflect.ValueOf(target).Elem())
 }
 
 func newReader(api avro.API, payload []byte) *avro.Reader {
 	return avro.NewReader(nil, 0, avro.WithReaderConfig(api)).Reset(payload)
 }
 
-// widenInt makes a large int take the branch "long" of a union.
-func widenInt(value any, union avro.Schema) (any, error) {
-	if number, ok := value.(int); ok && number != int(int32(number)) {
-		if long, _ := union.(*avro.UnionSchema).Types().Get("long"); long != nil {
-			return int64(number), nil
+// fitNumber lets an int or a long take a whole float64, which encoding/json gives for each number. In a union, it also
+// gives an int the branch "long" if it is large, or if there is no "int".
+func fitNumber(value any, schema avro.Schema) (any, error) {
+	has := func(name string) bool {
+		if union, ok := schema.(*avro.UnionSchema); ok {
+			branch, _ := union.Types().Get(name)
+			return branch != nil
 		}
+		return branchName(schema) == name
+	}
+	var number int64
+	switch given := value.(type) {
+	case int:
+		number = int64(given)
+	case float64:
+		if given != math.Trunc(given) || math.Abs(given) > maxSafeInteger || has("double") {
+			return value, nil
+		}
+		number = int64(given)
+	default:
+		return value, nil
+	}
+	switch {
+	case has("int") && number == int64(int32(number)):
+		return int(number), nil
+	case has("long"):
+		return number, nil
 	}
 	return value, nil
 }

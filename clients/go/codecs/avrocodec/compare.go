@@ -72,6 +72,8 @@ func (c comparison) record(schema *avro.RecordSchema, value reflect.Value) error
 		}
 		if item.IsValid() {
 			found++
+		} else if c.isWrite && value.IsValid() && mayBeRounded(field.Default()) {
+			return inField(field.Name(), errRoundedDefault)
 		}
 		if err := c.compare(field.Type(), item); err != nil {
 			return inField(field.Name(), err)

@@ -80,13 +80,18 @@ func withTextKeys(value reflect.Value) reflect.Value {
 
 // branchName returns the key that chooses a branch in the map for a union.
 func branchName(schema avro.Schema) string {
-	if ref, ok := schema.(*avro.RefSchema); ok {
-		schema = ref.Schema()
-	}
+	schema = dereference(schema)
 	if named, ok := schema.(avro.NamedSchema); ok {
 		return named.FullName()
 	}
 	return strings.TrimSuffix(string(schema.Type())+"."+string(logicalType(schema)), ".")
+}
+
+func dereference(schema avro.Schema) avro.Schema {
+	if ref, ok := schema.(*avro.RefSchema); ok {
+		return ref.Schema()
+	}
+	return schema
 }
 
 func logicalType(schema avro.Schema) avro.LogicalType {

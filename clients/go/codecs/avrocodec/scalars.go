@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/big"
 	"reflect"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -39,6 +40,8 @@ func (c comparison) scalar(schema avro.Schema, value reflect.Value) error {
 func (c comparison) decimal(stored *big.Rat, value reflect.Value) error {
 	number, ok := convert[big.Rat](value)
 	switch {
+	case !ok && c.isWrite && value.IsValid():
+		return fmt.Errorf("a decimal must be a big.Rat, not %s", value.Type())
 	case !ok:
 	case !c.isWrite && value.CanSet():
 		// The Avro package reads 0 into a big.Rat, and into the *big.Rat of a nullable field.
@@ -59,6 +62,8 @@ func compareInteger(stored int64, logical avro.LogicalType, value reflect.Value)
 		return mismatch(value, stored)
 	} else if moment, ok := convert[time.Time](value); ok && logical == avro.Date {
 		return compareDate(time.Unix(stored*secondsPerDay, 0).UTC(), moment)
+	} else if ok && strings.HasPrefix(string(logical), "local-") {
+		return compareClock(stored, logical, moment)
 	}
 	return nil
 }
@@ -81,6 +86,22 @@ func compareDate(stored, moment time.Time) error {
 		return nil
 	}
 	return fmt.Errorf("%w; use midnight in UTC", mismatch(moment, stored.Format(time.DateOnly)))
+}
+
+// compareClock checks a local timestamp. The Avro package converts it to the time zone of this machine.
+func compareClock(stored int64, logical avro.LogicalType, moment time.Time) error {
+	clock, unit := time.Unix(0, stored), time.Nanosecond
+	switch logical {
+	case avro.LocalTimestampMillis:
+		clock, unit = time.UnixMilli(stored), time.Millisecond
+	case avro.LocalTimestampMicros:
+		clock, unit = time.UnixMicro(stored), time.Microsecond
+	}
+	_, offset := moment.Zone()
+	if moment.Add(time.Duration(offset) * time.Second).Truncate(unit).Equal(clock) {
+		return nil
+	}
+	return fmt.Errorf("%w; use time.Local, or an int64", mismatch(moment, clock.UTC().Format(time.DateTime)))
 }
 
 func mismatch(inGo, inAvro any) error {

@@ -2,10 +2,13 @@
 
 import io
 import json
-import struct
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, Self
+
+from ._avro_scalars import exact_scalar
+
+_ENUM_DEFAULT = "thalweg-default"
 
 
 class AvroCodec:
@@ -13,14 +16,16 @@ class AvroCodec:
 
     def __init__(self, fastavro: Any, text: str, references: Iterable[str]) -> None:
         self._fastavro = fastavro
-        self._named: dict[str, Any] = {}
+        self.named: dict[str, Any] = {}
         for used in references:
             self._parse(used)
         # Only a record keeps the named types of its references. It adds no bytes.
         self._outer = self._parse(
             '{"type": "record", "name": "_", "fields": [{"name": "value", "type": ' + text + "}]}"
         )
-        for named in self._named.values():
+        # Confluent's serializers write no length if the whole schema is `bytes`.
+        self._is_bare = self._resolve(self._outer["fields"][0]["type"])["type"] == "bytes"
+        for named in self.named.values():
             for field in named.get("fields", ()):
                 first = field["type"][0] if isinstance(field["type"], list) and field["type"] else field["type"]
                 if isinstance(field.get("default"), str) and self._resolve(first)["type"] in ("bytes", "fixed"):
@@ -29,15 +34,29 @@ class AvroCodec:
 
     def encode(self, value: object) -> bytes:
         """Returns the payload of a value."""
+        exact = self._exact(value, self._outer["fields"][0]["type"], "value")
+        payload = self._write(exact, self._outer)
+        return self._read(payload, self._outer_of("bytes")) if self._is_bare else payload
+
+    def decode(self, payload: bytes, reader: Self | None = None) -> Any:
+        """Returns the value of a payload."""
+        if self._is_bare:
+            payload = self._write(payload, self._outer_of("bytes"))
+        return self._read(payload, self._outer, reader and reader._outer)
+
+    def as_stored(self, value: object, schema: Any) -> object:
+        """Writes a value with a type of this schema, and reads it again."""
+        outer = self._outer_of(schema)
+        return self._read(self._write(value, outer), outer)
+
+    def _write(self, value: object, outer: Any) -> bytes:
         # The writer alone accepts some wrong values, such as a text for a boolean.
-        self._fastavro.validate({"value": value}, self._outer)
-        exact = self._exact({"value": value}, self._outer)
-        self._fastavro.schemaless_writer(payload := io.BytesIO(), self._outer, exact, strict_allow_default=True)
+        self._fastavro.validate({"value": value}, outer)
+        self._fastavro.schemaless_writer(payload := io.BytesIO(), outer, {"value": value}, strict_allow_default=True)
         return payload.getvalue()
 
-    def decode(self, payload: bytes) -> Any:
-        """Returns the value of a payload."""
-        return self._fastavro.schemaless_reader(io.BytesIO(payload), self._outer)["value"]
+    def _read(self, payload: bytes, outer: Any, reader: Any = None) -> Any:
+        return self._fastavro.schemaless_reader(io.BytesIO(payload), outer, reader)["value"]
 
     def _parse(self, text: str) -> Any:
         """Parses a schema without the checks of symbols and defaults, which an imported one can fail."""
@@ -48,50 +67,67 @@ class AvroCodec:
                 return part
             stand_in = ["A"]
             hidden.append((stand_in, part["symbols"]))
-            return {**part, "symbols": stand_in, "default": "A"}
+            return {**part, "symbols": stand_in, "default": "A", _ENUM_DEFAULT: part.get("default")}
 
         schema = json.loads(text, object_hook=hide_symbols)
-        parsed = self._fastavro.parse_schema(schema, self._named, _ignore_default_error=True)
+        parsed = self._fastavro.parse_schema(schema, self.named, _ignore_default_error=True)
         for stand_in, symbols in hidden:
             stand_in[:] = symbols
+        for named in self.named.values():
+            if _ENUM_DEFAULT in named:
+                named["default"] = named[_ENUM_DEFAULT] if named[_ENUM_DEFAULT] in named["symbols"] else None
         return parsed
 
     def _resolve(self, schema: Any) -> Any:
         if isinstance(schema, list):
             return {"type": "union", "branches": schema}
-        return self._named.get(schema, {"type": schema}) if isinstance(schema, str) else schema
+        return self.named.get(schema, {"type": schema}) if isinstance(schema, str) else schema
 
-    def _exact(self, value: Any, schema: Any) -> Any:
-        """Names the branch of each union in a valid value. Refuses numbers that their type cannot hold."""
+    def _exact(self, value: Any, schema: Any, path: str) -> Any:
+        """Names the branch of each union. Refuses values that their type would change."""
         schema = self._resolve(schema)
         kind = schema["type"]
         if kind == "union" and value is not None:
-            return self._in_union(value, [self._resolve(one) for one in schema["branches"] if one != "null"])
-        if kind == "record" and isinstance(value, Mapping):
-            given = (field for field in schema["fields"] if field["name"] in value)
-            return {**value, **{field["name"]: self._exact(value[field["name"]], field["type"]) for field in given}}
-        if kind == "array" and isinstance(value, list | tuple):
-            return [self._exact(item, schema["items"]) for item in value]
+            return self._in_union(value, [self._resolve(one) for one in schema["branches"] if one != "null"], path)
+        if kind in ("record", "error") and isinstance(value, Mapping):
+            types = {field["name"]: field["type"] for field in schema["fields"]}
+            if unknown := value.keys() - types.keys() - {"-type"}:
+                raise ValueError(f"{path}.{unknown.pop()}: record {schema['name']} has no such field")
+            return {
+                name: self._exact(item, types.get(name, "string"), f"{path}.{name}") for name, item in value.items()
+            }
+        if kind == "array" and isinstance(value, Sequence) and not isinstance(value, str):
+            return [self._exact(item, schema["items"], f"{path}.{index}") for index, item in enumerate(value)]
         if kind == "map" and isinstance(value, Mapping):
-            return {key: self._exact(item, schema["values"]) for key, item in value.items()}
-        if not _holds(kind, value):
-            raise ValueError(f"a {kind} cannot hold {value}")
-        return value
+            return {key: self._exact(item, schema["values"], f"{path}.{key}") for key, item in value.items()}
+        try:
+            return exact_scalar(value, schema)
+        except ValueError as cause:
+            raise ValueError(f"{path}: {cause}") from None
 
-    def _in_union(self, value: Any, branches: list[Any]) -> Any:
+    def _in_union(self, value: Any, branches: list[Any], path: str) -> Any:
         if isinstance(value, tuple):
             name, inner = value
-            return name, self._exact(inner, next((one for one in branches if _name(one) == name), "null"))
-        if len(branches) > 1:
-            branches = [one for one in branches if self._fits(value, one)]
+            return name, self._exact(inner, next((one for one in branches if _name(one) == name), "null"), path)
+        if len(branches) == 1:
+            return _name(branches[0]), self._exact(value, branches[0], path)
+        exact, refusals = {}, [f"{path} fits no branch of its union"]
+        for one in branches:
+            try:
+                exact[_name(one)] = self._exact(value, one, path)
+            except ValueError as cause:
+                refusals.append(str(cause))
+        branches = [one for one in branches if _name(one) in exact and self._fits(exact[_name(one)], one)]
+        if not branches:
+            raise ValueError("; ".join(refusals))
         # Each test leaves out branches that would change the value, as long as another one remains.
-        for keeps in (_keeps_value, _knows_all_fields, _needs_no_default):
+        for keeps in (_keeps_type, _needs_no_default):
             branches = [one for one in branches if keeps(one, value)] or branches
         records = [one["name"] for one in branches if one["type"] == "record"]
         if len(records) > 1:
             raise ValueError(f"a value fits {' and '.join(records)}; name one, as in ({records[0]!r}, value)")
-        chosen = branches[self._usual_choice(value, branches) if len(branches) > 1 else 0]
-        return _name(chosen), self._exact(value, chosen)
+        chosen = _name(branches[self._usual_choice(exact[_name(branches[0])], branches) if len(branches) > 1 else 0])
+        return chosen, exact[chosen]
 
     def _usual_choice(self, value: object, branches: list[Any]) -> int:
         """Returns the index of the branch that fastavro takes."""
@@ -112,24 +148,9 @@ def _name(branch: Any) -> Any:
     return branch["name"] if branch["type"] in ("record", "error", "enum", "fixed") else branch["type"]
 
 
-def _holds(kind: str, value: object) -> bool:
-    """Returns False for a number that would become infinite, and for a whole one that even a double would change."""
-    if kind not in ("float", "double") or not isinstance(value, int | float):
-        return True
-    try:
-        struct.pack("<f" if kind == "float" else "<d", float(value))
-    except OverflowError:
-        return False
-    return isinstance(value, float) or float(value) == value
-
-
-def _keeps_value(branch: Any, value: object) -> bool:
-    """Returns False also for a text that fastavro would take as a date."""
-    return branch["type"] != "int" if isinstance(value, str) else _holds(branch["type"], value)
-
-
-def _knows_all_fields(branch: Any, value: Any) -> bool:
-    return branch["type"] != "record" or set(value) <= {"-type", *(field["name"] for field in branch["fields"])}
+def _keeps_type(branch: Any, value: object) -> bool:
+    """Returns False for a text that would become a date, and for a float that would become an integer."""
+    return branch["type"] not in ("int", "long") or not isinstance(value, str | float)
 
 
 def _needs_no_default(branch: Any, value: Any) -> bool:

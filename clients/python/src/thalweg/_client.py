@@ -111,11 +111,12 @@ class Client:
     @overload
     def decode[Kind: Message](self, record: Record, kind: type[Kind], *, key: bool = False) -> Kind | None: ...
     @overload
-    def decode(self, record: Record, *, key: bool = False) -> Any: ...
-    def decode(self, record: Record, kind: type[Message] | None = None, *, key: bool = False) -> Any:
+    def decode(self, record: Record, kind: Schema | None = None, *, key: bool = False) -> Any: ...
+    def decode(self, record: Record, kind: type[Message] | Schema | None = None, *, key: bool = False) -> Any:
         """Reads the value of a record, or its key, with the schema that it names. A null is None.
 
-        Protobuf needs the class of the message as `kind`. Data that does not fit raises `InvalidRecord`.
+        Protobuf needs the class of the message as `kind`. For Avro, `kind` can be your own `Schema`: records of other
+        versions then get its form, with its defaults and aliases. Data that does not fit raises `InvalidRecord`.
         """
         return self._schemas.run(decoding(record, kind, key))
 

@@ -12,6 +12,7 @@ from google.protobuf.message import Message
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from ._avro import AvroCodec
+from ._avro_resolution import Resolution
 from ._errors import Error, log
 
 Encode = Callable[[Any], bytes]
@@ -25,16 +26,24 @@ _KEYWORDS_WITH_PATTERNS = {"pattern", "patternProperties", "additionalProperties
 
 def avro(text: str, references: References) -> tuple[Encode, Decode]:
     """Returns the functions that write and read the values of an Avro schema."""
+    codec = _avro_codec(text, references)
+    return codec.encode, codec.decode
+
+
+def avro_resolution(writer: tuple[str, References], reader: tuple[str, References]) -> Decode:
+    """Returns the function that reads the payloads of one Avro schema as values of another."""
+    return Resolution(_fastavro(), _avro_codec(*writer), _avro_codec(*reader)).decode
+
+
+def _avro_codec(text: str, references: References) -> AvroCodec:
+    return AvroCodec(_fastavro(), text, (used for _, used in references))
+
+
+def _fastavro() -> Any:
     try:
-        fastavro = import_module("fastavro")
+        return import_module("fastavro")
     except ImportError as cause:
         raise Error("UNSUPPORTED", "Avro needs the package fastavro; install thalweg[avro]") from cause
-    schema = json.loads(text)
-    if (schema.get("type") if isinstance(schema, dict) else schema) == "bytes":
-        # Confluent's serializers write no length here.
-        return lambda value: bytes(memoryview(value)), bytes
-    codec = AvroCodec(fastavro, text, (used for _, used in references))
-    return codec.encode, codec.decode
 
 
 def json_encoder(text: str, references: References) -> Encode:

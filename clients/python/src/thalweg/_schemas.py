@@ -4,7 +4,7 @@ import base64
 import json
 import uuid
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Literal, NamedTuple, cast
@@ -37,7 +37,7 @@ class SchemaReference(NamedTuple):
 
 @dataclass(frozen=True)
 class Schema:
-    """An Avro schema or a JSON Schema, for `Client.encode`."""
+    """An Avro schema or a JSON Schema, for `Client.encode` and `Client.decode`."""
 
     format: Literal["avro", "json"]
     text: str
@@ -49,8 +49,15 @@ class Schema:
         object.__setattr__(self, "references", tuple(SchemaReference(*one) for one in self.references))
 
 
-Key = tuple[str, Schema | Descriptor | None] | int | bytes
-"""A key of the cache: a subject and a schema for writing, or an id or a GUID for reading."""
+class Reading(NamedTuple):
+    """The id or the GUID of a writer's schema, and the reader's own schema."""
+
+    writer: int | bytes
+    reader: Schema | None
+
+
+Key = tuple[str, Schema | Descriptor | None] | Reading
+"""A key of the cache. For writing, it is a subject and a schema."""
 Convert = Callable[..., Any]
 Step = tuple[Key, tuple[Any, ...]]
 """The key of a function that encodes or decodes, and its arguments."""
@@ -64,8 +71,11 @@ def encoding(subject: str, value: object, schema: Schema | None) -> Step | None:
     return (subject, schema or own), (value,)
 
 
-def decoding(record: Record, kind: type[Message] | None, is_key: bool) -> Step | None:
+def decoding(record: Record, kind: type[Message] | Schema | None, is_key: bool) -> Step | None:
     """Returns the step that decodes a key or a value, or None for null."""
+    reader, message = (kind, None) if isinstance(kind, Schema) else (None, kind)
+    if reader and reader.format != "avro":
+        raise Error("INVALID_REQUEST", "a reader's schema must be Avro")
     part, data = ("key", record.key) if is_key else ("value", record.value)
     if data is None:
         return None
@@ -74,8 +84,13 @@ def decoding(record: Record, kind: type[Message] | None, is_key: bool) -> Step |
     size = {b"\0": 5, b"\1": 17}.get(source[:1])
     if not size or len(source) < size:
         raise InvalidRecord("INVALID_RECORD", f"the {part} names no schema")
-    key = int.from_bytes(source[1:5], "big") if size == 5 else source[1:17]
-    return key, (source[size:] + data if header else data[size:], kind)
+    writer = int.from_bytes(source[1:5], "big") if size == 5 else source[1:17]
+    return Reading(writer, reader), (source[size:] + data if header else data[size:], message)
+
+
+def _as_message(schema: Schema) -> pb.Schema:
+    used = [pb.SchemaReference(**one._asdict()) for one in schema.references]
+    return pb.Schema(format=_FORMATS[schema.format], text=schema.text, references=used)
 
 
 @contextmanager
@@ -118,7 +133,7 @@ class Schemas:
     def load(self, key: Key) -> Convert:
         """Asks the registry, and adds the function to the cache. The oldest entry makes room."""
         with _as_invalid_schema():
-            convert = self.cache[key] = self._encoder(*key) if isinstance(key, tuple) else self._decoder(key)
+            convert = self.cache[key] = self._decoder(*key) if isinstance(key, Reading) else self._encoder(*key)
         if len(self.cache) > _CACHE_ENTRIES:
             self.cache.popitem(last=False)
         return convert
@@ -127,8 +142,7 @@ class Schemas:
         if schema is None:
             version = self._version(pb.GetSchemaVersionRequest(subject=subject))
         elif isinstance(schema, Schema):
-            used = [pb.SchemaReference(**one._asdict()) for one in schema.references]
-            version = self._register(subject, _FORMATS[schema.format], schema.text, used)
+            version = self._register(subject, _as_message(schema))
         else:
             version = self._register_file(subject, schema.file, {})
         prefix, stored = b"\0" + version.id.to_bytes(4, "big"), version.schema
@@ -143,7 +157,7 @@ class Schemas:
             prefix += _formats.message_indexes(schema.file.serialized_pb)[schema.full_name][0]
         return _refusing(lambda value: prefix + encode(value), version.id)
 
-    def _decoder(self, key: int | bytes) -> Convert:
+    def _decoder(self, key: int | bytes, reader: Schema | None) -> Convert:
         request = pb.GetSchemaRequest(as_descriptor=True)
         if isinstance(key, bytes):
             request.guid = str(uuid.UUID(bytes=key))
@@ -154,7 +168,9 @@ class Schemas:
         found = self._connection.call("SchemaService/GetSchema", request, pb.GetSchemaResponse)
         stored, indexes = found.schema, {}
         plain: _formats.Decode | None = None
-        if stored.format == pb.SCHEMA_FORMAT_PROTOBUF:
+        if reader:
+            plain = self._resolution(found.id, stored, _as_message(reader))
+        elif stored.format == pb.SCHEMA_FORMAT_PROTOBUF:
             indexes = _formats.message_indexes(base64.b64decode(stored.text))
         elif stored.format == pb.SCHEMA_FORMAT_JSON:
             plain = json.loads
@@ -170,13 +186,16 @@ class Schemas:
 
         return _refusing(decode, found.id)
 
+    def _resolution(self, schema_id: int, writer: pb.Schema, reader: pb.Schema) -> _formats.Decode:
+        if writer.format in (pb.SCHEMA_FORMAT_PROTOBUF, pb.SCHEMA_FORMAT_JSON):
+            raise InvalidRecord("INVALID_RECORD", f"schema {schema_id} is not Avro, but the reader's schema is")
+        return _formats.avro_resolution(*((one.text, self._references(one, set())) for one in (writer, reader)))
+
     def _version(self, request: pb.GetSchemaVersionRequest) -> pb.SchemaVersion:
         return self._connection.call("SchemaService/GetSchemaVersion", request, pb.GetSchemaVersionResponse).version
 
-    def _register(
-        self, subject: str, kind: pb.SchemaFormat, text: str, used: Iterable[pb.SchemaReference]
-    ) -> pb.SchemaVersion:
-        request = pb.RegisterSchemaRequest(subject=subject, schema=pb.Schema(format=kind, text=text, references=used))
+    def _register(self, subject: str, schema: pb.Schema) -> pb.SchemaVersion:
+        request = pb.RegisterSchemaRequest(subject=subject, schema=schema)
         answer = self._connection.call("SchemaService/RegisterSchema", request, pb.RegisterSchemaResponse)
         for warning in answer.warnings:
             log.warning("schema of subject %s: %s", subject, warning)
@@ -188,7 +207,8 @@ class Schemas:
         for name, one in imports.items():
             versions[name] = versions.get(name) or self._register_file(name, one, versions).version
         used = [pb.SchemaReference(name=name, subject=name, version=versions[name]) for name in imports]
-        return self._register(subject, pb.SCHEMA_FORMAT_PROTOBUF, base64.b64encode(file.serialized_pb).decode(), used)
+        text = base64.b64encode(file.serialized_pb).decode()
+        return self._register(subject, pb.Schema(format=pb.SCHEMA_FORMAT_PROTOBUF, text=text, references=used))
 
     def _references(self, schema: pb.Schema, seen: set[str], address: str = "") -> _formats.References:
         """A name in JSON Schema is relative to the schema that has the reference."""

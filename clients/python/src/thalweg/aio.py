@@ -614,8 +614,8 @@ class Client:
     @overload
     async def decode[Kind: Message](self, record: Record, kind: type[Kind], *, key: bool = False) -> Kind | None: ...
     @overload
-    async def decode(self, record: Record, *, key: bool = False) -> Any: ...
-    async def decode(self, record: Record, kind: type[Message] | None = None, *, key: bool = False) -> Any:
+    async def decode(self, record: Record, kind: Schema | None = None, *, key: bool = False) -> Any: ...
+    async def decode(self, record: Record, kind: type[Message] | Schema | None = None, *, key: bool = False) -> Any:
         """Reads the value of a record, or its key, with the schema that it names. See `thalweg.Client.decode`."""
         return await self._convert(decoding(record, kind, key))
 

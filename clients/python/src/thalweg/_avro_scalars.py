@@ -1,0 +1,51 @@
+"""Refuses the Avro values without parts that fastavro would store as other values."""
+
+import struct
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from typing import Any
+
+# A larger float may have lost digits.
+_MAX_SAFE_INTEGER = 2**53 - 1
+
+
+def exact_scalar(value: object, schema: Any) -> object:
+    """Returns the value for fastavro, which checks its type. Raises ValueError if it would change."""
+    kind, logical = schema["type"], str(schema.get("logicalType", ""))
+    if kind in ("float", "double") and isinstance(value, int | float) and not _holds(kind, value):
+        raise ValueError(f"a {kind} cannot hold {value}")
+    if kind in ("int", "long") and not logical and isinstance(value, float):
+        if not value.is_integer() or abs(value) > _MAX_SAFE_INTEGER:
+            raise ValueError(f"{value} is not an exact integer")
+        return int(value)
+    if kind in ("bytes", "fixed") and logical == "decimal" and not isinstance(value, Decimal):
+        raise ValueError(f"a decimal must be a decimal.Decimal, not {type(value).__name__}")
+    if logical == "duration" and isinstance(value, timedelta) and value >= timedelta():
+        # fastavro would write 30 days as a month.
+        return struct.pack("<III", 0, value.days, value.seconds * 1000 + value.microseconds // 1000)
+    if isinstance(value, date | time):
+        _check_time(value, logical)
+    return value
+
+
+def _holds(kind: str, value: float) -> bool:
+    """Returns False for a number that would become infinite, and for a whole one that even a double would change."""
+    try:
+        struct.pack("<f" if kind == "float" else "<d", float(value))
+    except OverflowError:
+        return False
+    return isinstance(value, float) or float(value) == value
+
+
+def _check_time(value: date | time, logical: str) -> None:
+    """fastavro would assume this machine's time zone, or drop a zone or a time of day."""
+    if isinstance(value, datetime):
+        has_zone = value.utcoffset() is not None
+        if logical == "date":
+            raise ValueError("a date has no time of day; use value.date()")
+        if logical.startswith("timestamp-") and not has_zone:
+            raise ValueError("a timestamp needs a datetime with a time zone, such as datetime.now(UTC)")
+        if logical.startswith("local-timestamp-") and has_zone:
+            raise ValueError("a local timestamp has no time zone; use value.replace(tzinfo=None)")
+    elif isinstance(value, time) and logical.startswith("time-") and value.tzinfo:
+        raise ValueError("a time of day has no time zone; use value.replace(tzinfo=None)")

@@ -1,0 +1,94 @@
+"""Avro with Python's types. The conformance suite has the cases that all libraries share."""
+
+import json
+import os
+import unittest
+import uuid
+from collections import deque
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
+from typing import Any
+
+import thalweg
+from thalweg import Schema
+from thalweg._formats import avro, avro_resolution
+from thalweg.testing import make_record
+
+DECIMAL = {"type": "bytes", "logicalType": "decimal", "precision": 6, "scale": 2}
+DATE = {"type": "int", "logicalType": "date"}
+INSTANT = {"type": "long", "logicalType": "timestamp-millis"}
+LOCAL = {"type": "long", "logicalType": "local-timestamp-micros"}
+NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
+NAIVE = NOON.replace(tzinfo=None)
+
+
+def record(name: str, *fields: object) -> object:
+    return {"type": "record", "name": name, "fields": fields}
+
+
+def encode(schema: object, value: object) -> bytes:
+    return avro(json.dumps(schema), [])[0](value)
+
+
+def resolved(writer: object, value: object, reader: object) -> Any:
+    return avro_resolution((json.dumps(writer), []), (json.dumps(reader), []))(encode(writer, value))
+
+
+class Avro(unittest.TestCase):
+    def test_a_refusal_names_the_field_and_the_remedy(self) -> None:
+        for kind, value, remedy in [
+            (INSTANT, NAIVE, "with a time zone"),
+            (["null", "string", INSTANT], NAIVE, "with a time zone"),
+            ({"type": "array", "items": INSTANT}, deque([NAIVE]), "with a time zone"),
+            (LOCAL, NOON, "tzinfo=None"),
+            ({"type": "int", "logicalType": "time-millis"}, time(12, tzinfo=UTC), "tzinfo=None"),
+            (DATE, NOON, r"value\.date"),
+            (DECIMAL, b"12.34", "decimal.Decimal"),
+        ]:
+            with self.subTest(kind), self.assertRaisesRegex(ValueError, rf"value\.at.*{remedy}"):
+                encode(record("R", {"name": "at", "type": kind}), {"at": value})
+
+    def test_a_union_takes_the_branch_that_keeps_the_value(self) -> None:
+        for schema, value in [
+            ([DATE, INSTANT], NOON),
+            ([DATE, LOCAL], NAIVE),
+            ([INSTANT, DATE], date(2026, 1, 31)),
+            ([DECIMAL, {"type": "fixed", "name": "F", "size": 2}], b"12"),
+            (["long", "double"], 12.0),
+            (DECIMAL, Decimal("-12.34")),
+        ]:
+            write, read = avro(json.dumps(schema), [])
+            self.assertEqual(repr(read(write(value))), repr(value))
+
+    def test_days_do_not_become_months(self) -> None:
+        duration = {"type": "fixed", "name": "D", "size": 12, "logicalType": "duration"}
+        self.assertEqual(encode(duration, timedelta(days=45)), bytes([0, 0, 0, 0, 45, 0, 0, 0, 0, 0, 0, 0]))
+
+    def test_values_and_defaults_have_the_logical_types_of_the_reader(self) -> None:
+        self.assertEqual(resolved("int", 0, INSTANT), datetime.fromtimestamp(0, UTC))
+        self.assertEqual(resolved(DATE, date(1970, 1, 2), "int"), 1)
+        self.assertEqual((resolved("bytes", b"a", "string"), resolved("string", "a", "bytes")), ("a", b"a"))
+        days = {"name": "days", "type": {"type": "array", "items": DATE}, "default": [1]}
+        old, new = ({"type": "array", "items": items} for items in (record("R"), record("R", days)))
+        found = resolved(old, [{}, {}], new)
+        self.assertEqual(found, [{"days": [date(1970, 1, 2)]}] * 2)
+        self.assertIsNot(found[0]["days"], found[1]["days"])
+
+    def test_a_type_is_resolved_also_where_it_is_only_named(self) -> None:
+        def pair(first: str, second: str, kind: object) -> object:
+            inner = record("Inner", {"name": "at", "type": kind})
+            return record("R", {"name": first, "type": inner}, {"name": second, "type": ["null", "Inner"]})
+
+        found = resolved(pair("a", "b", "long"), {"a": {"at": 0}, "b": {"at": 0}}, pair("b", "a", INSTANT))
+        self.assertEqual(found, {name: {"at": datetime.fromtimestamp(0, UTC)} for name in "ab"})
+
+    def test_a_reader_has_references_and_needs_avro(self) -> None:
+        client = self.enterContext(thalweg.Client(os.environ["THALWEG_BOOTSTRAP"]))
+        used, subject = uuid.uuid4().hex, uuid.uuid4().hex
+        client.encode(used, {}, Schema("avro", json.dumps(record("R", {"name": "a", "type": "int", "default": 7}))))
+        old = make_record(None, key=client.encode(subject, {}, Schema("avro", json.dumps(record("R")))))
+        reader = Schema("avro", '["null", "R"]', (thalweg.SchemaReference("R", used),))
+        self.assertEqual((client.decode(old, reader, key=True), client.decode(old, key=True)), ({"a": 7}, {}))
+        other = make_record(client.encode(uuid.uuid4().hex, 1, Schema("json", '{"type": "integer"}')))
+        self.assertRaisesRegex(thalweg.InvalidRecord, "not Avro", client.decode, other, reader)
+        self.assertRaisesRegex(thalweg.Error, "INVALID_REQUEST", client.decode, other, Schema("json", "{}"))
