@@ -37,23 +37,29 @@ wait_for() {
     done
 }
 
-# The partitions that a consumer has now, by what it said.
-partitions_of() {
-    grep -oE "assigned|revoked|lost|$topic-[0-9]+" "$out/$1.log" |
-        awk '!/-/ { event = $1; next } event == "assigned" { has[$1] = 1; next } { delete has[$1] } END { for (p in has) print p }' |
-        sed 's/.*-//' | sort -n | tr '\n' ' '
-}
-everyone_has_partitions() {
-    local all=""
+seen() { cat "$out"/*.records | wc -l; }
+saw_all() {
     for language in "${!consumer[@]}"; do
         kill -0 "${consumer[$language]}" 2> /dev/null || fail "the consumer in $language has ended"
-        [ -n "$(partitions_of "$language")" ] || return 1
-        all+=$(partitions_of "$language")
     done
-    [ "$(echo "$all" | tr ' ' '\n' | grep -c .)" = 6 ]
+    [ "$(seen)" -ge "$(wc -l < "$out/sent")" ]
 }
-seen() { cat "$out"/*.records | wc -l; }
-saw_all() { [ "$(seen)" -ge "$1" ]; }
+
+# Writes records with the producer of a language: produce LANGUAGE PREFIX COUNT
+produce() {
+    "$examples/$1/run.sh" "$endpoint" produce --topic "$topic" --partitions 6 --records "$3" --prefix "$2" > /dev/null ||
+        fail "the producer in $1 ended badly"
+    seq -f "$2-%.0f" 0 $(($3 - 1)) >> "$out/sent"
+}
+# Writes to all partitions, and succeeds if each consumer gets some of these records.
+probes=0
+everyone_has_partitions() {
+    produce "${languages[0]}" "probe$((++probes))" 100
+    wait_for "they have not seen all records" saw_all
+    for language in "${languages[@]}"; do
+        grep -q $'\t'"probe$probes-" "$out/$language.records" || return 1
+    done
+}
 
 declare -A needs=([python]="python3" [go]="go" [java]="javac mvn" [node]="node npm")
 for language in "${languages[@]}"; do
@@ -66,9 +72,7 @@ for language in "${languages[@]}"; do "$examples/$language/run.sh" --build; done
 [ "$endpoint" != --build ] || exit 0
 
 produce_all() {
-    for language in "${languages[@]}"; do
-        "$examples/$language/run.sh" "$endpoint" produce --topic "$topic" --partitions 6 --records $records --prefix "$1-$language" > /dev/null
-    done
+    for language in "${languages[@]}"; do produce "$language" "$1-$language" $records; done
 }
 produce_all early
 for language in "${languages[@]}"; do
@@ -77,13 +81,9 @@ for language in "${languages[@]}"; do
     consumer[$language]=$!
 done
 wait_for "not every consumer has partitions" everyone_has_partitions
-for language in "${languages[@]}"; do
-    echo "$language has the partitions $(partitions_of "$language")"
-done
 produce_all late
+wait_for "they have not seen all records" saw_all
 
-expected=$((records * ${#languages[@]} * 2))
-wait_for "they have not seen $expected records" saw_all $expected
 # A graceful end, as by Ctrl-C: each commits, leaves and exits with 0.
 for language in "${languages[@]}"; do
     kill -TERM "${consumer[$language]}"
@@ -97,8 +97,5 @@ for language in "${languages[@]}"; do
     grep -q $'\t'late- "$out/$language.records" || fail "$language saw none of the late records"
 done
 cut -f 3 "$out"/*.records | sort > "$out/seen"
-for language in "${languages[@]}"; do
-    for phase in early late; do seq -f "$phase-$language-%.0f" 0 $((records - 1)); done
-done | sort > "$out/sent"
-diff "$out/sent" "$out/seen" > "$out/difference" || fail "not every record was seen once: $(head -5 "$out/difference")"
-echo "each of $expected records was seen once"
+sort "$out/sent" | diff - "$out/seen" > "$out/difference" || fail "not every record was seen once: $(head -5 "$out/difference")"
+echo "each of $(seen) records was seen once"

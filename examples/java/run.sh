@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Generates the stubs from proto/, compiles and runs an example: ./run.sh [HOST:PORT] [produce|consume] [ARGS]
+# Generates the stubs from proto/, compiles and runs an example: ./run.sh [HOST:PORT] [PROGRAM] [--NAME VALUE]...
+# PROGRAM is produce, consume, work or exactly_once. Each flag becomes a system property.
 # ./run.sh --build generates and compiles only. Needs JDK 25 and Maven 3.10, or newer.
 set -euo pipefail
 folder=$(cd "$(dirname "$0")" && pwd)
@@ -11,11 +12,17 @@ if [ ! -e target/built ] || [ -n "$(find ../../proto/thalweg/v1 src pom.xml -new
 fi
 [ "${1:-}" != --build ] || exit 0
 
-endpoint=127.0.0.1:9292
-case ${1:-} in *:*) endpoint=$1 && shift ;; esac
+case ${1:-} in *:*) export THALWEG_BOOTSTRAP=$1 && shift ;; esac
 program=${1:-produce}
+[ "$program" != exactly_once ] || program=ExactlyOnce
 shift || true
+properties=()
+while [ $# -gt 0 ]; do
+    [[ $1 == --* && $# -gt 1 ]] || { echo "flags are pairs of --NAME VALUE, not $1" >&2 && exit 2; }
+    properties+=("-D${1#--}=$2")
+    shift 2
+done
 cd "$OLDPWD" # relative paths, such as that of THALWEG_TOKEN_FILE, begin where the caller is
-# Netty loads a native library.
-exec java --enable-native-access=ALL-UNNAMED -cp "$folder/target/classes:$folder/target/lib/*" \
-    "dev.thalweg.examples.${program^}" --endpoint "$endpoint" "$@"
+# Netty loads a native library. The quick compiler alone shortens the start.
+exec java --enable-native-access=ALL-UNNAMED -XX:TieredStopAtLevel=1 -cp "$folder/target/classes:$folder/target/lib/*" \
+    "${properties[@]}" "${program^}"

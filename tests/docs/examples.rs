@@ -9,3 +9,12 @@ fn the_guide_of_delays_has_the_text_of_its_examples() {
         assert!(guide.contains(&format!("```python\n{}```", REPOSITORY.entries[example])), "{example}");
     }
 }
+
+#[test]
+fn the_guide_of_java_has_the_text_of_its_examples() {
+    let guide = &REPOSITORY.entries["docs/guides/java.md"];
+    for name in ["Produce", "Consume", "Work", "ExactlyOnce", "Connect", "Shutdown"] {
+        let example = &REPOSITORY.entries[format!("examples/java/src/main/java/{name}.java").as_str()];
+        assert!(guide.contains(&format!("```java\n{example}```")), "{name}");
+    }
+}
