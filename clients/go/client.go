@@ -40,7 +40,7 @@ type ClientOptions struct {
 	// AllowPlaintextCredentials lets a token go without TLS to an address that is not loopback. Everyone on the network
 	// can then read it. THALWEG_ALLOW_PLAINTEXT_CREDENTIALS=true has the same effect.
 	AllowPlaintextCredentials bool
-	// Timeout limits, with retries, calls about topics, reads, and a consumer's last commit. Default 30 s.
+	// Timeout limits, with retries, calls about topics, the start of a read, and a consumer's last commit. Default 30 s.
 	Timeout time.Duration
 	// Logger gets warnings, and the changes of a consumer's partitions. Default: [slog.Default].
 	Logger *slog.Logger

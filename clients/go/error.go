@@ -15,7 +15,7 @@ import (
 // Error is a failure that a server reported, or one of the client. Get it with [errors.As].
 type Error struct {
 	// Code is a server's error code, such as UNKNOWN_TOPIC. The client's own codes are CONNECTION_FAILED, BUFFER_FULL,
-	// HANDLER_FAILED, JOB_TIMED_OUT, WAIT_TIMED_OUT and CLOSED.
+	// HANDLER_FAILED, JOB_TIMED_OUT, TABLE_FULL, WAIT_TIMED_OUT and CLOSED.
 	Code string
 	// Message is the cause, for people.
 	Message string

@@ -3,9 +3,9 @@ package thalweg
 import (
 	"cmp"
 	"context"
-	"encoding/hex"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 	"time"
 
@@ -20,6 +20,8 @@ type Start struct {
 	isOffset bool
 	// The offset, or the time in milliseconds.
 	value int64
+	// The offsets of single partitions. The pointer keeps Start comparable.
+	positions *map[int32]int64
 }
 
 // AtLatest starts at the end.
@@ -27,6 +29,9 @@ func AtLatest() Start { return Start{spec: pb.OffsetSpec_OFFSET_SPEC_LATEST} }
 
 // AtOffset starts at an offset.
 func AtOffset(offset int64) Start { return Start{isOffset: true, value: offset} }
+
+// AtOffsets resumes a read with the next offset of each partition. The other partitions start at their first record.
+func AtOffsets(offsets map[int32]int64) Start { return Start{positions: new(maps.Clone(offsets))} }
 
 // AtTime starts at the first record with this time or a later one.
 func AtTime(t time.Time) Start {
@@ -55,10 +60,12 @@ type ReadOptions struct {
 }
 
 // Read reads a topic without a group until the context ends, and commits nothing. Each partition's records come in
-// order. An error is the last value; that of the context is one too. The options may be nil.
+// order. Once it has begun, it waits for the end of any outage. An error is the last value; that of the context is one
+// too. The options may be nil.
 func (c *Client) Read(ctx context.Context, topic string, options *ReadOptions) iter.Seq2[*Record, error] {
 	return func(yield func(*Record, error) bool) {
-		r := reader{client: c, topic: topic, options: orZero(options)}
+		r := reader{options: orZero(options), outage: outage{client: c, topic: topic}}
+		r.fetcher = fetcher{client: c, topic: topic, readUncommitted: r.options.ReadUncommitted, filter: r.options.Filter}
 		err := r.begin(ctx)
 		for err == nil && len(r.positions) > 0 {
 			var records []Record
@@ -77,15 +84,12 @@ func (c *Client) Read(ctx context.Context, topic string, options *ReadOptions) i
 
 // reader reads partitions with long polls.
 type reader struct {
-	client  *Client
-	topic   string
-	options ReadOptions
-	topicID []byte
-	// The partitions that have not reached their end.
-	positions    []*pb.FetchPartition
-	ends         map[int32]int64
-	failingSince map[int32]time.Time
-	lookedUpAt   time.Time
+	// It has the partitions that have not reached their end.
+	fetcher
+	options    ReadOptions
+	outage     outage
+	ends       map[int32]int64
+	lookedUpAt time.Time
 }
 
 func (r *reader) begin(ctx context.Context) *Error {
@@ -96,9 +100,12 @@ func (r *reader) begin(ctx context.Context) *Error {
 	if err != nil {
 		return err
 	}
-	// A wrong id makes the next call fail.
-	r.topicID, _ = hex.DecodeString(known.TopicId)
-	r.lookedUpAt, r.failingSince = r.client.clock.now(), map[int32]time.Time{}
+	for index := range orZero(r.options.Start.positions) {
+		if index < 0 || int(index) >= len(known.Partitions) {
+			return &Error{Code: "UNKNOWN_PARTITION", Message: fmt.Sprintf("the start names %s-%d, which does not exist", r.topic, index)}
+		}
+	}
+	r.topicID, r.lookedUpAt = idBytes(known.TopicId), r.client.clock.now()
 	partitions := slices.Compact(slices.Sorted(slices.Values(r.options.Partitions)))
 	if len(partitions) == 0 {
 		for _, one := range known.Partitions {
@@ -115,12 +122,16 @@ func (r *reader) begin(ctx context.Context) *Error {
 	}
 	for _, index := range partitions {
 		offset := firsts[index]
+		wanted, isGiven := orZero(start.positions)[index]
 		if start.isOffset {
-			if start.value < offset || (r.options.UntilEnd && start.value > r.ends[index]) {
-				text := fmt.Sprintf("%s-%d has the offsets %d to %d, not %d", r.topic, index, offset, r.ends[index], start.value)
+			wanted, isGiven = start.value, true
+		}
+		if isGiven {
+			if wanted < offset || (r.options.UntilEnd && wanted > r.ends[index]) {
+				text := fmt.Sprintf("%s-%d has the offsets %d to %d, not %d", r.topic, index, offset, r.ends[index], wanted)
 				return &Error{Code: "OFFSET_OUT_OF_RANGE", Message: text}
 			}
-			offset = start.value
+			offset = wanted
 		} else if offset < 0 {
 			offset = r.ends[index]
 		}
@@ -149,10 +160,6 @@ func (r *reader) stableEnds(ctx context.Context, partitions []int32) (map[int32]
 			return nil, &Error{Code: "WAIT_TIMED_OUT", Message: text, Retriable: true}
 		}
 	}
-}
-
-func (r *reader) add(index int32, offset int64) {
-	r.positions = append(r.positions, &pb.FetchPartition{Topic: r.topic, TopicId: r.topicID, Partition: index, Offset: offset})
 }
 
 func (r *reader) hasEnded(position *pb.FetchPartition) bool {
@@ -189,80 +196,48 @@ func (r *reader) offsets(ctx context.Context, start Start, acknowledged bool, pa
 
 // poll returns the next records, or none after a second.
 func (r *reader) poll(ctx context.Context) (records []Record, err *Error) {
-	if len(r.options.Partitions) == 0 && !r.options.UntilEnd && r.client.clock.since(r.lookedUpAt) > metadataAge {
-		known, err := r.client.metadata(ctx, r.client.timeout, r.topic)
-		if err != nil {
-			return nil, err
+	r.addNewPartitions(ctx)
+	chunks, refusals := r.fetch(ctx, 1000)
+	isLate := func(one Record) bool { return r.options.UntilEnd && one.Offset >= r.ends[one.Partition] }
+	for _, one := range chunks {
+		for _, gap := range one.lost {
+			warnSkipped(r.client.log, place{r.topic, one.partition}, gap.FirstOffset, gap.NextOffset)
 		}
-		for r.lookedUpAt = r.client.clock.now(); len(r.positions) < len(known.Partitions); {
-			r.add(int32(len(r.positions)), 0)
+		records = append(records, slices.DeleteFunc(one.records, isLate)...)
+	}
+	var failures []*Error
+	for _, one := range refusals {
+		if err := r.skipDeleted(ctx, one.position, one.err); err != nil {
+			failures = append(failures, err)
 		}
 	}
-	request := &pb.FetchRequest{
-		Partitions: r.positions, MaxWaitMs: new(uint32(1000)), IsolationLevel: isolation(r.options.ReadUncommitted), Filter: r.options.Filter,
-	}
-	var answer pb.FetchResponse
-	if err = r.client.call(ctx, r.client.timeout, pb.ConsumerService_Fetch_FullMethodName, request, &answer); err != nil {
-		if len(r.positions) == 1 && !err.Retriable {
-			err = r.recover(ctx, r.positions[0], err)
-		}
-		return nil, err
-	}
-	if r.options.Filter != "" && !answer.IsFiltered {
-		return nil, &Error{Code: "UNSUPPORTED", Message: "the broker is too old to filter a read; upgrade it"}
-	}
-	answered := map[int32]*pb.PartitionData{}
-	for _, data := range answer.Partitions {
-		answered[data.Partition] = data
-	}
-	// The next answer serves the other partitions first.
-	var waiting, served []*pb.FetchPartition
-	for _, position := range r.positions {
-		data := answered[position.Partition]
-		if data.GetError() != nil {
-			err = cmp.Or(err, r.recover(ctx, position, fromField(data.Error)))
-		} else {
-			delete(r.failingSince, position.Partition)
-		}
-		if data == nil || data.Error != nil {
-			waiting = append(waiting, position)
-			continue
-		}
-		for _, gap := range data.Lost {
-			warnSkipped(r.client.log, place{r.topic, data.Partition}, gap.FirstOffset, gap.NextOffset)
-		}
-		isLate := func(one Record) bool { return r.options.UntilEnd && one.Offset >= r.ends[one.Partition] }
-		records = append(records, slices.DeleteFunc(decode(data), isLate)...)
-		position.Offset, position.LastLeaderEpoch = data.NextOffset, cmp.Or(data.LastLeaderEpoch, position.LastLeaderEpoch)
-		served = append(served, position)
-	}
-	r.positions = slices.DeleteFunc(append(waiting, served...), r.hasEnded)
-	if len(r.failingSince) > 0 && len(records) == 0 {
-		sleep(ctx, readRetryPause)
-	}
-	return records, err
+	r.positions = slices.DeleteFunc(r.positions, r.hasEnded)
+	return records, r.outage.endure(ctx, failures, len(records) > 0)
 }
 
-// recover continues after deleted records, and after passing errors. It returns all other errors.
-func (r *reader) recover(ctx context.Context, position *pb.FetchPartition, err *Error) *Error {
-	index := position.Partition
-	if err.is("OFFSET_OUT_OF_RANGE") {
-		firsts, lookupErr := r.offsets(ctx, Start{}, false, index)
-		if lookupErr != nil {
-			return lookupErr
-		}
-		if position.Offset < firsts[index] {
-			warnSkipped(r.client.log, place{r.topic, index}, position.Offset, firsts[index])
-			position.Offset, position.LastLeaderEpoch = firsts[index], nil
-			return nil
-		}
+func (r *reader) addNewPartitions(ctx context.Context) {
+	if len(r.options.Partitions) > 0 || r.options.UntilEnd || r.client.clock.since(r.lookedUpAt) <= metadataAge {
+		return
 	}
-	if _, isKnown := r.failingSince[index]; !isKnown && err.is("STORAGE_ERROR") {
-		r.client.log.Warn("thalweg: cannot read a partition; retrying", "partition", place{r.topic, index}.String(), "error", err)
+	r.lookedUpAt = r.client.clock.now()
+	// The next fetch reports a failure that lasts.
+	known, _ := r.client.metadata(ctx, r.client.timeout, r.topic)
+	for len(r.positions) < len(known.GetPartitions()) {
+		r.add(int32(len(r.positions)), 0)
 	}
-	r.failingSince[index] = cmp.Or(r.failingSince[index], r.client.clock.now())
-	if !err.Retriable || r.client.clock.since(r.failingSince[index]) > r.client.timeout {
+}
+
+// skipDeleted continues after deleted records, if they have caused the error. Otherwise it returns an error.
+func (r *reader) skipDeleted(ctx context.Context, position *pb.FetchPartition, err *Error) *Error {
+	if !err.is("OFFSET_OUT_OF_RANGE") {
 		return err
 	}
+	index := position.Partition
+	firsts, lookupErr := r.offsets(ctx, Start{}, false, index)
+	if lookupErr != nil || position.Offset >= firsts[index] {
+		return cmp.Or(lookupErr, err)
+	}
+	warnSkipped(r.client.log, place{r.topic, index}, position.Offset, firsts[index])
+	position.Offset, position.LastLeaderEpoch = firsts[index], nil
 	return nil
 }

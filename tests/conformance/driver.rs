@@ -2,6 +2,7 @@
 //! events. The SDK's consumer has no handlers, so this program retries its failed records itself.
 
 mod administration;
+mod tables;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -77,6 +78,10 @@ async fn run(mut job: Value) -> Result<(), Failure> {
     let context = context.with_baggage(Vec::from_iter(tenant));
     let mut config = ClientConfig::from(job["addresses"].as_str().expect("addresses"));
     config.connect_timeout = job["timeout_ms"].as_u64().map_or(config.connect_timeout, Duration::from_millis);
+    if job["job"] == "table" || job["job"] == "resume" {
+        config.request_timeout =
+            job["timeout_ms"].as_u64().map_or(config.request_timeout, Duration::from_millis);
+    }
     config.tls = std::env::var_os("THALWEG_TLS_CA_FILE").map(|file| Tls::new(file).expect("a CA"));
     config.token =
         std::env::var_os("THALWEG_TOKEN_FILE").map(|file| Token::from_file(file).expect("a token"));
@@ -93,6 +98,8 @@ async fn run(mut job: Value) -> Result<(), Failure> {
         "transactions" => driver.transactions().await,
         "read" if driver.job["filter"].is_string() => driver.read_with_filter().await,
         "read" => driver.read().await,
+        "resume" => driver.resume().await,
+        "table" => driver.table().await,
         "topics" => driver.topics().await,
         "testing" => {
             handle(&make_record("made")).await;

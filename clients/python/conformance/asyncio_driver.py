@@ -8,6 +8,7 @@ from contextlib import suppress
 
 import avro_values
 import events
+import tables
 from events import emit, emit_error, emit_record, job, options, topic
 
 import thalweg.aio
@@ -167,6 +168,22 @@ async def commands(client):
 async def read(client):
     async for record in client.read(topic, **events.read_options()):
         emit_record("record", record)
+
+
+async def resume(client):
+    async for record in client.read(topic, start=job["positions"]):
+        emit_record("record", record)
+
+
+async def table(client):
+    async def on_change(change):
+        tables.on_change(change)
+
+    async with await client.table(topic, on_change=on_change, **options("max_bytes")) as opened:
+        while line := await asyncio.to_thread(sys.stdin.readline):
+            with tables.answering(opened, json.loads(line)) as wait:
+                if wait:
+                    await wait()
 
 
 async def topics(client):

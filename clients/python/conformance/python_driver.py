@@ -10,6 +10,7 @@ from contextlib import suppress
 
 import avro_values
 import events
+import tables
 from events import emit, emit_error, emit_record, job, options, topic
 
 import thalweg
@@ -166,6 +167,19 @@ def commands(client):
 def read(client):
     for record in client.read(topic, **events.read_options()):
         emit_record("record", record)
+
+
+def resume(client):
+    for record in client.read(topic, start=job["positions"]):
+        emit_record("record", record)
+
+
+def table(client):
+    with client.table(topic, on_change=tables.on_change, **options("max_bytes")) as opened:
+        for command in map(json.loads, sys.stdin):
+            with tables.answering(opened, command) as wait:
+                if wait:
+                    wait()
 
 
 def topics(client):

@@ -8,6 +8,7 @@ import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-ho
 import { Client, PermanentError, Reject, Retry, Snooze } from "thalweg";
 import { makeRecord, startDev } from "thalweg/testing";
 import { AdminService } from "thalweg/v1/admin";
+import { runTable } from "./tables.js";
 
 const job = JSON.parse(process.argv[2]);
 const { topic, group } = job;
@@ -313,6 +314,12 @@ const jobs = {
     const options = { start, untilEnd: true, filter: job.filter };
     for await (const record of client.read(topic, options)) emitRecord("record", record);
   },
+
+  async resume() {
+    for await (const record of client.read(topic, { start: job.positions })) emitRecord("record", record);
+  },
+
+  table: () => runTable(client, job, emit),
 
   async topics() {
     await client.createTopic(topic, { partitions: 3, configs: { "retention.ms": "3600000" } });

@@ -15,6 +15,7 @@ import { type ProducerOptions, Sender } from "./sender.js";
 import type { Setting } from "./settings.js";
 import { type Stub, stub } from "./stubs.js";
 import { type ConsumerOptions, Subscription } from "./subscription.js";
+import { Table, type TableOptions } from "./table.js";
 import { TransactionalProducer, type TransactionOptions } from "./transaction.js";
 import { now, parseWait, type WaitOptions } from "./waiting.js";
 import { Worker, type WorkerOptions } from "./worker.js";
@@ -24,6 +25,7 @@ export class Client {
   readonly #connection: Connection;
   readonly #schemas: Schemas;
   readonly #consumers = new Set<Consumer | Worker>();
+  readonly #tables = new Set<Table>();
 
   /**
    * @param addresses One or more brokers or proxies as HOST:PORT, in a list or separated by commas. The default is
@@ -62,6 +64,14 @@ export class Client {
   /** Reads a topic without a group, and commits nothing. Each partition's records come in order. */
   read(topic: string, options: ReadOptions = {}): AsyncGenerator<ConsumerRecord, void> {
     return new Reader(this.#connection, topic, options).records();
+  }
+
+  /** Loads the latest record of each key into memory, and returns a table that follows the topic. */
+  async table(topic: string, options: TableOptions = {}): Promise<Table> {
+    const table: Table = new Table(this.#connection, topic, options, () => this.#tables.delete(table));
+    this.#tables.add(table);
+    await table.open();
+    return table;
   }
 
   /**
@@ -274,6 +284,7 @@ export class Client {
     const results = await closeAll(this.#consumers);
     this.#connection.isClosing = true;
     results.push(...(await closeAll(this.#connection.busy)));
+    for (const table of this.#tables) table.close();
     this.#connection.close();
     for (const result of results) if (result.status === "rejected") throw result.reason;
   }

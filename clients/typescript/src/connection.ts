@@ -66,7 +66,7 @@ export interface ClientOptions {
    * Default: true if THALWEG_ALLOW_PLAINTEXT_CREDENTIALS is `true`.
    */
   allowPlaintextCredentials?: boolean;
-  /** The time limit, with retries, for calls about topics, for reads, and for a consumer's last commit. Default 30,000. */
+  /** The time limit, with retries, for calls about topics, the start of a read, and a last commit. Default 30,000. */
   timeoutMs?: Duration;
   /** Default: warnings go to `console.warn`. */
   logger?: Logger;

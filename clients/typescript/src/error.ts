@@ -8,7 +8,7 @@ export class ThalwegError extends Error {
   override readonly name = "ThalwegError";
   /**
    * A server's error code, such as UNKNOWN_TOPIC. The client's own codes are CONNECTION_FAILED, BUFFER_FULL,
-   * HANDLER_FAILED, JOB_TIMED_OUT, WAIT_TIMED_OUT and CLOSED.
+   * HANDLER_FAILED, JOB_TIMED_OUT, TABLE_FULL, WAIT_TIMED_OUT and CLOSED.
    */
   readonly code: string;
   /** Whether the same operation may succeed later. The client has already retried until its time limit. */

@@ -25,6 +25,8 @@ export type { ProducerOptions } from "./sender.js";
 export type { Setting } from "./settings.js";
 export type { Requests, Stub, StubMethod } from "./stubs.js";
 export type { ConsumerOptions, Health } from "./subscription.js";
+export type { Table, TableOptions } from "./table.js";
+export type { Change } from "./table-copy.js";
 export type { Transaction, TransactionalProducer, TransactionOptions } from "./transaction.js";
 export type { WaitOptions } from "./waiting.js";
 export type { Worker, WorkerOptions, WorkOptions } from "./worker.js";

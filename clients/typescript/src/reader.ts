@@ -1,25 +1,23 @@
-import { create } from "@bufbuild/protobuf";
-import { METADATA_AGE_MS, metadata, parseStart } from "./admin.js";
+import { types } from "node:util";
+import { METADATA_AGE_MS, metadata, parseStart, type Start } from "./admin.js";
 import type { Connection } from "./connection.js";
 import { asThalwegError, fromField, ThalwegError } from "./error.js";
-import {
-  ConsumerService,
-  type FetchPartition,
-  FetchPartitionSchema,
-  type ListOffsetsResult,
-  OffsetSpec,
-} from "./gen/thalweg/v1/consumer_pb.js";
+import { Fetcher, Outage } from "./fetcher.js";
+import { ConsumerService, type ListOffsetsResult, OffsetSpec } from "./gen/thalweg/v1/consumer_pb.js";
 import { skipped } from "./member.js";
 import { parse, toNumber } from "./options.js";
-import { type ConsumerRecord, decode, isolation } from "./record.js";
+import { type ConsumerRecord, isolation } from "./record.js";
 import { now, sleep } from "./waiting.js";
 
 const RETRY_PAUSE_MS = 200;
 
 /** Options for reading without a group. */
 export interface ReadOptions {
-  /** Where to start in each partition: at one of its ends, at an offset, or at a time. Default: earliest. */
-  start?: "earliest" | "latest" | number | Date;
+  /**
+   * Where to start in each partition: at one of its ends, at an offset, or at a time. Default: earliest. To resume, map
+   * each partition to its next offset. The other partitions start at their first record.
+   */
+  start?: Start | ReadonlyMap<number, number> | Readonly<Record<number, number>>;
   /** The partitions to read. Default: all, including those that are added later. */
   partitions?: readonly number[];
   /**
@@ -40,10 +38,9 @@ export class Reader {
   readonly #connection: Connection;
   readonly #topic: string;
   readonly #options: ReadOptions;
-  readonly #positions = new Map<number, FetchPartition>();
+  readonly #outage: Outage;
   #topicId: Uint8Array = new Uint8Array();
   #ends = new Map<number, bigint>();
-  #failingSince = new Map<number, number>();
   #lookedUpAt = now();
 
   constructor(connection: Connection, topic: string, options: ReadOptions) {
@@ -57,6 +54,7 @@ export class Reader {
       filter: "string",
       signal: "any",
     });
+    this.#outage = new Outage(connection, topic, this.#options.signal);
   }
 
   /** Yields the records. */
@@ -70,12 +68,14 @@ export class Reader {
 
   async *#read(): AsyncGenerator<ConsumerRecord, void> {
     const { signal } = this.#options;
-    await this.#begin();
+    const fetcher = await this.#begin();
     while (!signal?.aborted) {
-      await this.#addNewPartitions();
-      const positions = [...this.#positions.values()].filter((one) => this.#isWanted(one.partition, one.offset));
-      if (positions.length === 0) return;
-      for (const record of await this.#poll(positions)) {
+      await this.#addNewPartitions(fetcher);
+      for (const { partition, offset } of fetcher.positions.values()) {
+        if (!this.#isWanted(partition, offset)) fetcher.positions.delete(partition);
+      }
+      if (fetcher.positions.size === 0) return;
+      for (const record of await this.#poll(fetcher)) {
         if (signal?.aborted) return;
         if (this.#isWanted(record.partition, record.offset)) yield record;
       }
@@ -86,9 +86,15 @@ export class Reader {
     return !this.#options.untilEnd || offset < (this.#ends.get(partition) ?? 0);
   }
 
-  async #begin(): Promise<void> {
+  async #begin(): Promise<Fetcher> {
     const known = await metadata(this.#connection, this.#topic, undefined, this.#options);
-    const [start, { untilEnd }] = [parseStart(this.#options.start ?? "earliest"), this.#options];
+    const [positions, { untilEnd }] = [parsePositions(this.#options.start), this.#options];
+    const start = positions ? "earliest" : parseStart((this.#options.start ?? "earliest") as Start);
+    const unknown = positions?.keys().find((partition) => !known.partitions[partition]);
+    if (unknown !== undefined) {
+      throw new ThalwegError("UNKNOWN_PARTITION", `the start names ${this.#topic}-${unknown}, which does not exist`);
+    }
+    const fetcher = new Fetcher(this.#connection, this.#topic, known.topicId, this.#options);
     const partitions =
       this.#options.partitions?.map((one) => toNumber("a partition", one)) ??
       known.partitions.map((one) => one.partition);
@@ -99,12 +105,14 @@ export class Reader {
       : this.#offsets(partitions, OffsetSpec.EARLIEST));
     for (const [partition, end] of this.#ends) {
       const first = firsts.get(partition) ?? -1n;
-      if (typeof start === "number" && (start < first || (untilEnd && start > end))) {
-        const text = `${this.#topic}-${partition} has the offsets ${first} to ${end}, not ${start}; for a time, give a Date`;
-        throw new ThalwegError("OFFSET_OUT_OF_RANGE", text);
+      const wanted = typeof start === "number" ? start : positions?.get(partition);
+      if (wanted !== undefined && (wanted < first || (untilEnd && wanted > end))) {
+        const text = `${this.#topic}-${partition} has the offsets ${first} to ${end}, not ${wanted}`;
+        throw new ThalwegError("OFFSET_OUT_OF_RANGE", positions ? text : `${text}; for a time, give a Date`);
       }
-      this.#add(partition, typeof start === "number" ? BigInt(start) : start === "latest" || first < 0 ? end : first);
+      fetcher.seek(partition, BigInt(wanted ?? (start === "latest" || first < 0 ? end : first)));
     }
+    return fetcher;
   }
 
   /** Returns the ends of all acknowledged records, once they are replicated and no open transaction hides them. */
@@ -120,11 +128,6 @@ export class Reader {
         throw new ThalwegError("WAIT_TIMED_OUT", text, { retriable: true });
       }
     }
-  }
-
-  #add(partition: number, offset: bigint): void {
-    const position = create(FetchPartitionSchema, { topic: this.#topic, topicId: this.#topicId, partition, offset });
-    this.#positions.set(partition, position);
   }
 
   async #offsets(
@@ -157,65 +160,45 @@ export class Reader {
   }
 
   /** Returns the next records, or none after a second. */
-  async #poll(partitions: FetchPartition[]): Promise<ConsumerRecord[]> {
-    const { filter, readUncommitted } = this.#options;
-    const request = { partitions, maxWaitMs: 1000, isolationLevel: isolation(readUncommitted), filter };
-    const answer = await this.#connection
-      .call(ConsumerService.method.fetch, request, undefined, this.#options)
-      .catch((thrown) => {
-        const error = asThalwegError(thrown);
-        if (!partitions[0] || partitions.length > 1 || error.retriable) throw error;
-        return this.#recover(partitions[0], error);
-      });
-    if (filter && answer && !answer.isFiltered) {
-      throw new ThalwegError("UNSUPPORTED", "the broker is too old to filter a read; upgrade it");
+  async #poll(fetcher: Fetcher): Promise<ConsumerRecord[]> {
+    const [chunks, refused] = await fetcher.fetch();
+    for (const { partition, lost } of chunks) {
+      for (const gap of lost)
+        this.#connection.log.warn(skipped(this.#topic, partition, gap.firstOffset, gap.nextOffset));
     }
-    const answered = answer?.partitions ?? [];
-    for (const data of answered) {
-      const position = this.#positions.get(data.partition) as FetchPartition;
-      if (data.error) {
-        await this.#recover(position, fromField(data.error));
-        continue;
-      }
-      for (const gap of data.lost) {
-        this.#connection.log.warn(skipped(this.#topic, data.partition, gap.firstOffset, gap.nextOffset));
-      }
-      position.offset = data.nextOffset;
-      position.lastLeaderEpoch = data.lastLeaderEpoch ?? position.lastLeaderEpoch;
-      // The next answer serves the other partitions first.
-      this.#positions.delete(data.partition);
-      this.#positions.set(data.partition, position);
+    const failures: ThalwegError[] = [];
+    for (const [partition, error] of refused) {
+      await this.#skipDeleted(fetcher, partition, error).catch((left) => failures.push(asThalwegError(left)));
     }
-    const failing = new Set(answered.filter((data) => data.error).map((data) => data.partition));
-    this.#failingSince = new Map([...this.#failingSince].filter(([partition]) => failing.has(partition)));
-    const records = answered.flatMap(decode);
-    if (failing.size > 0 && records.length === 0) await sleep(RETRY_PAUSE_MS);
+    const records = chunks.flatMap((chunk) => chunk.records);
+    await this.#outage.endure(failures, records.length > 0);
     return records;
   }
 
-  /** Continues after deleted records, and after passing errors. Throws all other errors. */
-  async #recover(position: FetchPartition, error: ThalwegError): Promise<undefined> {
-    const { partition, offset } = position;
-    if (error.code === "OFFSET_OUT_OF_RANGE") {
-      const first = (await this.#offsets([partition], OffsetSpec.EARLIEST)).get(partition) ?? 0n;
-      if (offset < first) {
-        this.#connection.log.warn(skipped(this.#topic, partition, offset, first));
-        this.#add(partition, first);
-        return;
-      }
-    }
-    if (error.code === "STORAGE_ERROR" && !this.#failingSince.has(partition)) {
-      this.#connection.log.warn(`cannot read ${this.#topic}-${partition}; retrying: ${error.message}`);
-    }
-    const since = this.#failingSince.get(partition) ?? now();
-    this.#failingSince.set(partition, since);
-    if (!error.retriable || now() - since > this.#connection.timeoutMs) throw error;
+  /** Continues after deleted records, if they have caused the error. Otherwise throws an error. */
+  async #skipDeleted(fetcher: Fetcher, partition: number, error: ThalwegError): Promise<void> {
+    if (error.code !== "OFFSET_OUT_OF_RANGE") throw error;
+    const first = (await this.#offsets([partition], OffsetSpec.EARLIEST)).get(partition) ?? 0n;
+    const offset = fetcher.positions.get(partition)?.offset ?? first;
+    if (offset >= first) throw error;
+    this.#connection.log.warn(skipped(this.#topic, partition, offset, first));
+    fetcher.seek(partition, first);
   }
 
-  async #addNewPartitions(): Promise<void> {
+  async #addNewPartitions(fetcher: Fetcher): Promise<void> {
     if (this.#options.partitions || this.#options.untilEnd || now() - this.#lookedUpAt < METADATA_AGE_MS) return;
     this.#lookedUpAt = now();
-    const count = (await metadata(this.#connection, this.#topic, undefined, this.#options)).partitions.length;
-    while (this.#positions.size < count) this.#add(this.#positions.size, 0n);
+    // The next fetch reports a failure that lasts.
+    const known = await metadata(this.#connection, this.#topic, undefined, this.#options).catch(() => undefined);
+    while (fetcher.positions.size < (known?.partitions.length ?? 0)) fetcher.seek(fetcher.positions.size, 0n);
   }
+}
+
+/** Returns the offsets of a start that has one for each partition. */
+function parsePositions(start: ReadOptions["start"]): Map<number, number> | undefined {
+  if (typeof start !== "object") return undefined;
+  // Another object, such as a `Temporal.Instant`, must not pass as one without partitions.
+  if (!types.isMap(start) && (start.constructor?.name ?? "Object") !== "Object") return undefined;
+  const entries = types.isMap(start) ? [...start] : Object.entries(start);
+  return new Map(entries.map(([index, offset]) => [toNumber("a partition", index), toNumber("an offset", offset)]));
 }

@@ -356,3 +356,15 @@ test("a returned error counts as thrown", async () => {
   await worker.run(() => worker.stop() ?? new Retry({ hours: 1 }));
   assert.equal((await client.describeQueue(topic)).partitions[0].retrying, 1);
 });
+
+test("a table gives out whole records with their own bytes, until its client is closed", async () => {
+  const own = new Client();
+  const table = await own.table(topic);
+  const sent = client.producer(topic).send({ key: "ä", value: "1", headers: { empty: "", none: null } });
+  await assert.rejects(table.waitFor(sent), /await the send/);
+  await table.waitFor(await sent);
+  table.get("ä").value.fill(0);
+  assert.deepEqual([...table], await Array.fromAsync(client.read(topic, { start: new Map([[0, 0]]), untilEnd: true })));
+  await own.close();
+  assert.throws(() => table.size, { code: "CLOSED" });
+});

@@ -16,6 +16,7 @@
 //! | [`TransactionalProducer`] | [`Client::transactional_producer`] | writes records and consumer offsets atomically |
 //! | [`Consumer`] | [`Client::consumer`] | reads topics as a member of a consumer group |
 //! | [`PartitionReader`] | [`Client::reader`] | reads chosen partitions without a group |
+//! | [`Table`] | [`Client::table`] | keeps the latest record of each key in memory |
 //! | [`Admin`] | [`Client::admin`] | manages topics, groups and the cluster |
 //!
 //! # Send records and read a partition
@@ -109,6 +110,7 @@ mod queue;
 mod raw;
 mod reader;
 mod setters;
+mod table;
 pub mod testing;
 pub mod trace;
 mod transaction;
@@ -135,6 +137,7 @@ pub use raw::{RawAck, RawProduceStream};
 pub use reader::{
     Chunk, ChunkRecords, ChunkTopic, OffsetReset, PartitionReader, ReadError, ReaderConfig, TopicChange,
 };
+pub use table::{Table, TableChange, TableConfig, TableError};
 /// An error that a server answered.
 pub use thalweg_proto::ApiError;
 /// The messages of the gRPC API, package `thalweg.v1`. New versions add fields, so end struct literals with

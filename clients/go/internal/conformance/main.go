@@ -323,7 +323,7 @@ func run() (err error) {
 		"produce": produce, "consume": consume, "transform": transform, "transactions": transactions, "read": read,
 		"topics": topics, "write_many": writeMany, "read_many": readMany, "limits": limits, "closed_transaction": closedTransaction,
 		"administration": administration, "testing": useTestHelpers, "work": work, "queue_administration": queueAdministration,
-		"commands": commands,
+		"commands": commands, "table": table, "resume": resume,
 	}[job.Job](ctx)
 }
 

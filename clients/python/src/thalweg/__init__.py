@@ -15,11 +15,14 @@ from ._queues import Queue, QueuePartition, QueueTenant
 from ._records import DelayedRecord, Job, Message, Position, Record, TopicPartition
 from ._schemas import Schema, SchemaReference
 from ._subscription import Health
+from ._table import Table
+from ._table_copy import Change
 from ._transaction import Transaction, TransactionalProducer
 from ._worker import Worker
 
 __all__ = [
     "Cancellation",
+    "Change",
     "Client",
     "ClientOptions",
     "Consumer",
@@ -55,6 +58,7 @@ __all__ = [
     "SchemaReference",
     "SendOptions",
     "Snooze",
+    "Table",
     "Topic",
     "TopicPartition",
     "Transaction",

@@ -32,6 +32,9 @@ from ._sender import Sender
 from ._settings import Setting
 from ._stubs import StubChannel
 from ._subscription import Subscription
+from ._table import Table, calling
+from ._table_copy import DEFAULT_MAX_BYTES, Change
+from ._table_feed import Feed, Notify
 from ._transaction import TransactionalProducer
 from ._waiting import deadline_in, now
 from ._weak_sets import snapshot
@@ -54,6 +57,7 @@ class Client:
         self._senders: weakref.WeakSet[Sender] = weakref.WeakSet()
         self._transactional: weakref.WeakSet[TransactionalProducer] = weakref.WeakSet()
         self._consumers: weakref.WeakSet[Consumer | Worker] = weakref.WeakSet()
+        self._feeds: weakref.WeakSet[Feed] = weakref.WeakSet()
         _clients.add(self)
 
     def producer(self, topic: str, **options: Unpack[ProducerOptions]) -> Producer:
@@ -98,6 +102,22 @@ class Client:
         """Reads a topic without a group, and commits nothing. Each partition's records come in order."""
         reader = Reader(self._connection, topic, options)
         return (record for records in iter(reader.poll, None) for record in records)
+
+    def table(
+        self, topic: str, *, on_change: Callable[[Change], object] | None = None, max_bytes: int = DEFAULT_MAX_BYTES
+    ) -> Table:
+        """Loads the latest record of each key into memory, and returns a table that follows the topic.
+
+        `on_change` gets each loaded key and each later change, in the table's thread. If it raises, the table fails
+        with HANDLER_FAILED. Above `max_bytes` (default 256 MiB), the table fails with TABLE_FULL.
+        """
+        return Table(self._open_feed(topic, calling(on_change) if on_change else None, max_bytes))
+
+    def _open_feed(self, topic: str, notify: Notify | None, max_bytes: int) -> Feed:
+        feed = Feed(self._connection, topic, notify, max_bytes)
+        self._feeds.add(feed)
+        feed.open()
+        return feed
 
     def encode(self, subject: str, value: object, schema: Schema | None = None) -> bytes | None:
         """Returns a key or a value that names its schema, in the form of Confluent's serializers. None stays None.
@@ -288,6 +308,8 @@ class Client:
         producers = [Producer(sender, "") for sender in snapshot(self._senders)]
         with ExitStack() as stack:
             stack.callback(self._connection.close)
+            for feed in snapshot(self._feeds):
+                stack.callback(feed.close)
             for parts in (producers, snapshot(self._transactional), consumers):
                 for part in parts:
                     stack.callback(close, part)

@@ -16,7 +16,7 @@ class Error(Exception):
 
     code: str
     """A server's error code, such as UNKNOWN_TOPIC. The client's own codes are CONNECTION_FAILED, BUFFER_FULL,
-    HANDLER_FAILED, JOB_TIMED_OUT, WAIT_TIMED_OUT and CLOSED."""
+    HANDLER_FAILED, JOB_TIMED_OUT, TABLE_FULL, WAIT_TIMED_OUT and CLOSED."""
     message: str
     """The cause, for people."""
     retriable: bool

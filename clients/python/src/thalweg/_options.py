@@ -1,6 +1,6 @@
 """The keyword arguments that `Client` and `aio.Client` share."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from os import PathLike
 from typing import Literal, TypedDict
@@ -27,7 +27,8 @@ class ClientOptions(TypedDict, total=False):
     """Whether a token may go without TLS to an address that is not loopback. Everyone on the network can then read it.
     Default: true if THALWEG_ALLOW_PLAINTEXT_CREDENTIALS is `true`."""
     timeout: timedelta
-    """The time limit, with retries, for calls about topics, reads, and a consumer's last commit. Default 30 s."""
+    """The time limit, with retries, for calls about topics, the start of a read, and a consumer's last commit.
+    Default 30 s."""
 
 
 class ProducerOptions(TypedDict, total=False):
@@ -101,8 +102,9 @@ class RunOptions(TypedDict, total=False):
 class ReadOptions(TypedDict, total=False):
     """Options for reading without a group."""
 
-    start: Literal["earliest", "latest"] | int | datetime
-    """Where to start in each partition: at one of its ends, at an offset, or at a time. Default: earliest."""
+    start: Literal["earliest", "latest"] | int | Mapping[int, int] | datetime
+    """Where to start in each partition: at one of its ends, at an offset, or at a time. Default: earliest.
+    To resume, map each partition to its next offset. The other partitions start at their first record."""
     partitions: Sequence[int]
     """The partitions to read. Default: all, including those that are added later."""
     until_end: bool

@@ -1,13 +1,16 @@
 """Reads partitions without a group, with long polls."""
 
-from collections.abc import Iterable
+import operator
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from datetime import datetime
 
 from . import _admin
 from ._connection import Connection
 from ._errors import Error, from_field, log
+from ._fetcher import Fetcher, Outage
 from ._options import ReadOptions, check_names
-from ._records import Record, check_time, decode, isolation
+from ._records import Record, check_time, isolation
 from ._waiting import now, sleep
 from .v1 import consumer_pb2
 from .v1.consumer_pb2 import OFFSET_SPEC_EARLIEST, OFFSET_SPEC_LATEST, OFFSET_SPEC_TIMESTAMP
@@ -24,21 +27,25 @@ class Reader:
         check_names(options, ReadOptions)
         self._connection, self._topic = connection, topic
         self._start = options.get("start", "earliest")
-        if not isinstance(self._start, int | datetime) and self._start not in ("earliest", "latest"):
-            raise ValueError(f'start must be "earliest", "latest", an offset or a datetime, not {self._start!r}')
-        self._isolation = isolation(options.get("read_uncommitted", False))
-        self._filter = options.get("filter", "")
+        if not isinstance(self._start, int | datetime | Mapping) and self._start not in ("earliest", "latest"):
+            kinds = '"earliest", "latest", an offset, offsets by partition or a datetime'
+            raise ValueError(f"start must be {kinds}, not {self._start!r}")
+        read_uncommitted = options.get("read_uncommitted", False)
+        self._isolation = isolation(read_uncommitted)
         known = _admin.metadata(connection, topic)
-        self._topic_id = bytes.fromhex(known.topic_id)
+        if isinstance(self._start, Mapping):
+            # JSON turns the partitions into text.
+            self._start = {int(index): operator.index(offset) for index, offset in self._start.items()}
+            if unknown := self._start.keys() - range(len(known.partitions)):
+                raise Error("UNKNOWN_PARTITION", f"the start names {topic}-{min(unknown)}, which does not exist")
+        self._fetcher = Fetcher(connection, topic, known.topic_id, read_uncommitted, options.get("filter", ""))
+        self._outage = Outage(connection, topic)
         partitions = options.get("partitions", range(len(known.partitions)))
         self._ends = self._stable_ends(partitions) if options.get("until_end") else None
         self._follows_new_partitions = "partitions" not in options and self._ends is None
         self._looked_up_at = now()
-        self._positions = {
-            index: consumer_pb2.FetchPartition(topic=topic, topic_id=self._topic_id, partition=index, offset=offset)
-            for index, offset in self._first_offsets(partitions).items()
-        }
-        self._failing_since: dict[int, float] = {}
+        for index, offset in self._first_offsets(partitions).items():
+            self._fetcher.seek(index, offset)
 
     def _stable_ends(self, partitions: Iterable[int]) -> dict[int, int]:
         """Returns the ends of all acknowledged records, once they are replicated and no open transaction hides them."""
@@ -60,13 +67,17 @@ class Reader:
             time_ms = check_time("start", round(self._start.timestamp() * 1000))
             found = self._offsets(partitions, OFFSET_SPEC_TIMESTAMP, time_ms)
             return {index: offset if offset >= 0 else latest[index] for index, offset in found.items()}
-        if isinstance(self._start, int):
-            for index, earliest in self._offsets(partitions, OFFSET_SPEC_EARLIEST).items():
-                if self._start < earliest or (self._start > latest[index] and self._ends is not None):
-                    message = f"{self._topic}-{index} has the offsets {earliest} to {latest[index]}, not {self._start}"
-                    raise Error("OFFSET_OUT_OF_RANGE", f"{message}; for a time, give a datetime")
-            return dict.fromkeys(partitions, self._start)
-        return latest
+        if isinstance(self._start, str):
+            return latest
+        firsts = self._offsets(partitions, OFFSET_SPEC_EARLIEST)
+        for index, earliest in firsts.items():
+            offset = self._start if isinstance(self._start, int) else self._start.get(index, earliest)
+            if offset < earliest or (offset > latest[index] and self._ends is not None):
+                message = f"{self._topic}-{index} has the offsets {earliest} to {latest[index]}, not {offset}"
+                advice = "; for a time, give a datetime" if isinstance(self._start, int) else ""
+                raise Error("OFFSET_OUT_OF_RANGE", message + advice)
+            firsts[index] = offset
+        return firsts
 
     def _offsets(
         self, partitions: Iterable[int], spec: consumer_pb2.OffsetSpec, time_ms: int = 0, acknowledged: bool = False
@@ -74,7 +85,7 @@ class Reader:
         request = consumer_pb2.ListOffsetsRequest(isolation_level=isolation(True) if acknowledged else self._isolation)
         for index in partitions:
             request.partitions.add(
-                topic=self._topic, topic_id=self._topic_id, partition=index, spec=spec, timestamp_ms=time_ms
+                topic=self._topic, topic_id=self._fetcher.topic_id, partition=index, spec=spec, timestamp_ms=time_ms
             )
         deadline = now() + self._connection.timeout
         while True:
@@ -90,57 +101,37 @@ class Reader:
 
     def poll(self) -> list[Record] | None:
         """Returns the next records, or an empty list after a second without any. Returns None at the end."""
-        self._add_new_partitions()
-        ends = self._ends
-        positions = [one for one in self._positions.values() if ends is None or one.offset < ends[one.partition]]
+        ends, positions = self._ends, self._fetcher.positions
+        if ends is not None:
+            for index in [index for index, one in positions.items() if one.offset >= ends[index]]:
+                del positions[index]
         if not positions:
             return None
-        request = consumer_pb2.FetchRequest(
-            partitions=positions, max_wait_ms=1000, isolation_level=self._isolation, filter=self._filter
-        )
-        try:
-            answer = self._connection.call("ConsumerService/Fetch", request, consumer_pb2.FetchResponse)
-        except Error as error:
-            if len(positions) > 1 or error.retriable:
-                raise
-            self._recover(positions[0], error)
-            return []
-        if self._filter and not answer.is_filtered:
-            raise Error("UNSUPPORTED", "the broker is too old to filter a read; upgrade it")
+        self._add_new_partitions()
+        chunks, failures = self._fetcher.fetch()
         records: list[Record] = []
-        for data in answer.partitions:
-            position = self._positions[data.partition]
-            if data.HasField("error"):
-                self._recover(position, from_field(data.error))
-                continue
-            for gap in data.lost:
-                self._warn_of_gap(data.partition, gap.first_offset, gap.next_offset)
-            records += (one for one in decode(data) if ends is None or one.offset < ends[one.partition])
-            position.offset = data.next_offset
-            if data.HasField("last_leader_epoch"):
-                position.last_leader_epoch = data.last_leader_epoch
-            # The next answer serves the other partitions first.
-            self._positions[data.partition] = self._positions.pop(data.partition)
-        failing = {data.partition for data in answer.partitions if data.HasField("error")}
-        self._failing_since = {index: since for index, since in self._failing_since.items() if index in failing}
-        if failing and not records:
-            sleep(_RETRY_PAUSE)
+        for chunk in chunks:
+            for gap in chunk.lost:
+                self._warn_of_gap(chunk.partition, gap.first_offset, gap.next_offset)
+            records += (one for one in chunk.records if ends is None or one.offset < ends[one.partition])
+        remaining = [left for index, error in failures.items() if (left := self._skip_deleted(index, error))]
+        self._outage.endure(remaining, bool(records))
         return records
 
-    def _recover(self, position: consumer_pb2.FetchPartition, error: Error) -> None:
-        """Continues after deleted records, and after passing errors. Raises all other errors."""
-        index = position.partition
-        if error.code == "OFFSET_OUT_OF_RANGE":
+    def _skip_deleted(self, index: int, error: Error) -> Error | None:
+        """Continues after deleted records, if they have caused the error. Otherwise returns an error."""
+        if error.code != "OFFSET_OUT_OF_RANGE":
+            return error
+        try:
             earliest = self._offsets([index], OFFSET_SPEC_EARLIEST)[index]
-            if position.offset < earliest:
-                self._warn_of_gap(index, position.offset, earliest)
-                position.offset = earliest
-                position.ClearField("last_leader_epoch")
-                return
-        if error.code == "STORAGE_ERROR" and index not in self._failing_since:
-            log.warning("cannot read %s-%d; retrying: %s", self._topic, index, error)
-        if not error.retriable or now() - self._failing_since.setdefault(index, now()) > self._connection.timeout:
-            raise error
+        except Error as failure:
+            return failure
+        offset = self._fetcher.positions[index].offset
+        if offset >= earliest:
+            return error
+        self._warn_of_gap(index, offset, earliest)
+        self._fetcher.seek(index, earliest)
+        return None
 
     def _warn_of_gap(self, index: int, first: int, end: int) -> None:
         text = "%s-%d: the offsets %d to %d were deleted before they were read"
@@ -149,7 +140,8 @@ class Reader:
     def _add_new_partitions(self) -> None:
         if self._follows_new_partitions and now() - self._looked_up_at > _METADATA_AGE:
             self._looked_up_at = now()
-            for index in range(len(self._positions), len(_admin.metadata(self._connection, self._topic).partitions)):
-                self._positions[index] = consumer_pb2.FetchPartition(
-                    topic=self._topic, topic_id=self._topic_id, partition=index
-                )
+            # The next fetch reports a failure that lasts.
+            with suppress(Error):
+                count = len(_admin.metadata(self._connection, self._topic).partitions)
+                for index in range(len(self._fetcher.positions), count):
+                    self._fetcher.seek(index, 0)

@@ -9,6 +9,7 @@ import inspect
 import itertools
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterable, Mapping, Sequence
+from concurrent import futures
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext, suppress
 from datetime import datetime, timedelta
@@ -44,10 +45,13 @@ from ._records import Data, DelayedRecord, Headers, Position, Record, to_message
 from ._schemas import Convert, Key, Schema, Step, decoding, encoding
 from ._settings import Setting
 from ._subscription import Health
+from ._table import TableView
+from ._table_copy import DEFAULT_MAX_BYTES, Change
+from ._table_feed import Feed, Notify
 from ._tracing import note_result, traced
-from ._waiting import STEP, Line, deadline_in, now
+from ._waiting import STEP, Line, deadline_in, now, wait
 
-__all__ = ["Client", "Consumer", "Delivery", "Producer", "Transaction", "TransactionalProducer", "Worker"]
+__all__ = ["Client", "Consumer", "Delivery", "Producer", "Table", "Transaction", "TransactionalProducer", "Worker"]
 
 BatchHandler = Callable[[list[Record]], Awaitable[object]]
 
@@ -569,6 +573,50 @@ class Worker:
         await self.close()
 
 
+class Table(TableView):
+    """See `thalweg.Table`. Reading it needs no `await`."""
+
+    async def catch_up(self, timeout: Timeout | None = None) -> None:
+        """Waits until the table has all writes that were acknowledged before. See `thalweg.Table.catch_up`."""
+        await _in_thread(self._feed.wait_for, None, timeout)
+
+    async def wait_for(self, position: Position, timeout: Timeout | None = None) -> None:
+        """Waits until the table has this write. See `thalweg.Table.wait_for`."""
+        await _in_thread(self._feed.wait_for, position, timeout)
+
+    async def close(self) -> None:
+        """Stops following the topic, and frees the records."""
+        self._feed.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+
+def _calling_in_this_loop(on_change: Callable[[Change], object]) -> Notify:
+    """Returns a function with which a table's thread lets the running event loop handle changes."""
+    check_handler(on_change)
+    loop = asyncio.get_running_loop()
+
+    async def call(changes: Iterable[Change]) -> None:
+        for count, change in enumerate(changes, 1):
+            _check_awaited(await _awaited(on_change(change)))
+            if count % _YIELD_EVERY == 0:
+                await asyncio.sleep(0)
+
+    def notify(changes: Iterable[Change]) -> None:
+        running = asyncio.run_coroutine_threadsafe(call(changes), loop)
+        try:
+            wait(lambda seconds: futures.wait([running], seconds).done or running.cancelled())
+            running.result()
+        finally:
+            running.cancel()
+
+    return notify
+
+
 class Client:
     """See `thalweg.Client`. The end of an `async with` block closes it."""
 
@@ -606,6 +654,13 @@ class Client:
         while (records := await _in_thread(reader.poll)) is not None:
             for record in records:
                 yield record
+
+    async def table(
+        self, topic: str, *, on_change: Callable[[Change], object] | None = None, max_bytes: int = DEFAULT_MAX_BYTES
+    ) -> Table:
+        """Loads a table. See `thalweg.Client.table`. `on_change` runs in this event loop, and may be asynchronous."""
+        notify = _calling_in_this_loop(on_change) if on_change else None
+        return Table(await _in_line(Line(), partial(self._client._open_feed, topic, notify, max_bytes), Feed.close))
 
     async def encode(self, subject: str, value: object, schema: Schema | None = None) -> bytes | None:
         """Returns a key or a value that names its schema. See `thalweg.Client.encode`."""

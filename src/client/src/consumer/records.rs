@@ -49,7 +49,7 @@ impl ConsumerRecord {
 
 /// A chunk whose records are being returned.
 #[derive(Debug)]
-pub(super) struct Decoding {
+pub(crate) struct Decoding {
     at: TopicPartition,
     chunk: Chunk,
     /// The number of bytes in batches that are opened or skipped.
@@ -67,7 +67,7 @@ struct Batch {
 }
 
 impl Decoding {
-    pub(super) fn new(chunk: Chunk) -> Decoding {
+    pub(crate) fn new(chunk: Chunk) -> Decoding {
         let at = TopicPartition::new(chunk.topic.0.clone(), chunk.partition);
         Decoding { at, next: chunk.first_wanted, chunk, walked: 0, batch: None }
     }
@@ -113,7 +113,7 @@ impl Decoding {
     }
 
     /// The next record. `None` at the chunk's end, and after an error.
-    pub(super) fn next_record(&mut self) -> Option<Result<ConsumerRecord, BatchError>> {
+    pub(crate) fn next_record(&mut self) -> Option<Result<ConsumerRecord, BatchError>> {
         loop {
             if let Some(batch) = &mut self.batch {
                 let mut records = Records::resume(&batch.header, &batch.body, batch.position);

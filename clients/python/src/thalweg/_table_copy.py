@@ -1,0 +1,105 @@
+"""The records of a table, and the rules by which they change. docs/internals/design/tables.md explains them."""
+
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from ._errors import Error, log
+from ._records import Record
+
+DEFAULT_MAX_BYTES = 256 << 20
+# The bytes that a record and a header count beside their data.
+_RECORD_BYTES, _HEADER_BYTES = 256, 128
+
+
+class Change(NamedTuple):
+    """A change of one key of a table."""
+
+    key: bytes
+    record: Record | None
+    """The key's new record. None if the key is deleted."""
+    previous: Record | None
+    """The key's record until now. None if the key is new."""
+
+
+def _size(record: Record) -> int:
+    size = _RECORD_BYTES + len(record.key or b"") + len(record.value or b"")
+    for name, value in record.headers:
+        size += _HEADER_BYTES + len(name) + len(value or b"")
+    return size
+
+
+class Copy:
+    """The latest record of each key, from one pass over a topic. One thread changes it."""
+
+    def __init__(self, topic: str, max_bytes: int) -> None:
+        self._topic, self._max_bytes = topic, max_bytes
+        self.records: dict[bytes, Record] = {}
+        # The recent tombstones, with the number of their round. Another partition may still bring an older value.
+        self._tombstones: dict[bytes, tuple[Record, int]] = {}
+        self._round = 0
+        self._bytes = 0
+        self._has_warned = False
+
+    def apply(self, records: Iterable[Record], changes: list[Change] | None) -> None:
+        """Applies the next records of a partition, and adds the changes to the list."""
+        held, tombstones = self.records, self._tombstones
+        for record in records:
+            if (key := record.key) is None:
+                self._warn_of_missing_key(record)
+                continue
+            latest = previous = held.get(key)
+            if not previous and key in tombstones:
+                latest = tombstones[key][0]
+            if latest:
+                if latest.partition != record.partition and _rank(latest) > _rank(record):
+                    continue
+                self._bytes -= _size(latest)
+                tombstones.pop(key, None)
+            self._bytes += _size(record)
+            if self._bytes > self._max_bytes:
+                text = f"the table of {self._topic} needs more than {self._max_bytes} bytes; raise max_bytes"
+                raise Error("TABLE_FULL", text)
+            if record.value is None:
+                tombstones[key] = record, self._round
+                held.pop(key, None)
+            else:
+                held[key] = record
+            if changes is not None and (previous or record.value is not None):
+                changes.append(Change(key, held.get(key), previous))
+
+    def _warn_of_missing_key(self, record: Record) -> None:
+        if not self._has_warned:
+            self._has_warned = True
+            text = "the table of %s ignores records without a key, such as offset %d of partition %d"
+            log.warning(text, self._topic, record.offset, record.partition)
+
+    def drop_before(self, starts: dict[int, int]) -> list[Change]:
+        """Removes the records that the topic no longer has."""
+        gone = [Change(key, None, one) for key, one in self.records.items() if one.offset < starts[one.partition]]
+        for change in gone:
+            self._bytes -= _size(self.records.pop(change.key))
+        return gone
+
+    def begin_round(self) -> None:
+        """Notes that the ends of a new round were looked up after all records so far."""
+        self._round += 1
+
+    def end_round(self) -> None:
+        """Forgets the tombstones from before this round. All older values have been read."""
+        for key in [key for key, (_, number) in self._tombstones.items() if number < self._round]:
+            self._bytes -= _size(self._tombstones.pop(key)[0])
+
+
+def _rank(record: Record) -> tuple[int, int]:
+    """Orders records of different partitions, whose offsets say nothing."""
+    return record.timestamp_ms, record.partition
+
+
+def differences(old: dict[bytes, Record], new: dict[bytes, Record]) -> Iterator[Change]:
+    """Yields the changes that lead from the old records to the new ones."""
+    for key, previous in old.items():
+        if key not in new:
+            yield Change(key, None, previous)
+    for key, record in new.items():
+        if old.get(key) != record:
+            yield Change(key, record, old.get(key))

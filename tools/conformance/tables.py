@@ -1,0 +1,203 @@
+"""Scenarios of tables, and of readers that resume."""
+
+import base64
+import shutil
+import signal
+import time
+from collections.abc import Callable
+
+from .delays import ask, write
+from .drivers import Driver, Json, encode, message, wait_for
+from .groups import NEVER_MS
+from .trial import Trial, expect
+
+COMPACT = "--config cleanup.policy=compact"
+Entries = dict[str, str]
+
+
+def decode(data: str) -> str:
+    """Returns a key or a value as text, with one character for each byte."""
+    return base64.b64decode(data).decode("latin-1")
+
+
+def entries(answer: Json) -> Entries:
+    """Returns the keys and values of a table's answer."""
+    expect(answer.get("message"), None, "the table's error")
+    return {decode(key): decode(value) for key, value in answer["entries"]}
+
+
+def put(writer: Driver, values: dict[str, str | None], **fields: str) -> list[Json]:
+    """Writes values or tombstones. Returns their positions."""
+    return write(writer, *(message(value, key) for key, value in values.items()), **fields)
+
+
+def expect_state(driver: Driver, answer: Json, expected: Entries, what: str) -> None:
+    """Checks the entries, and that the callback has told of exactly the changes that lead to them."""
+    expect(entries(answer), expected, what)
+    told: dict[str, str] = {}
+    for change in driver.events("change"):
+        expect(change["previous"], told.pop(change["key"], None), f"{what}: the previous value of a change")
+        if change["value"] is not None:
+            told[change["key"]] = change["value"]
+    expect({decode(key): decode(value) for key, value in told.items()}, expected, f"{what}: the sum of the changes")
+
+
+def wait_for_write(driver: Driver, position: Json) -> Json:
+    """Lets a table wait for a write."""
+    return ask(driver, "wait_for", partition=position["partition"], offset=position["offset"])
+
+
+def table(trial: Trial) -> None:
+    """A table loads committed records, applies tombstones, reads its own writes, and follows a trim and a new topic."""
+    trial.create_topic("--partitions 1")
+    writer = trial.start("commands")
+    put(writer, {"a": "1", "b": "1", "gone": "1"})
+    write(writer, message("no key"), message("", ""), message(b"\xff\x00", b"\xfe\x00"))
+    put(writer, {"a": "2", "gone": None, "never": None}, transaction="commit")
+    put(writer, {"b": "aborted"}, transaction="abort")
+    driver = trial.start("table")
+    state = {"a": "2", "b": "1", "": "", "\xfe\x00": "\xff\x00"}
+    expect_state(driver, ask(driver, "list"), state, "the loaded table")
+    values = [ask(driver, "get", key=encode(key))["value"] for key in (b"a", b"\xfe\x00", b"", b"gone")]
+    expect(values, [encode("2"), encode(b"\xff\x00"), "", None], "single values")
+    for value in "3", None, "4":
+        [position] = put(writer, {"a": value})
+        expect(entries(wait_for_write(driver, position)).get("a"), value, "the own write")
+    put(writer, {"b": None, "c": "1"}, transaction="commit")
+    put(writer, {"c": "aborted"}, transaction="abort")
+    state = {"a": "4", "c": "1", "": "", "\xfe\x00": "\xff\x00"}
+    expect_state(driver, ask(driver, "catch_up"), state, "after transactions")
+    driver.wait_until("it has caught up", lambda: ask(driver, "list")["is_caught_up"])
+
+    trial.cluster.run(f"topic trim {trial.name} --offset {position['offset']}")
+    driver.wait_until("it has dropped the trimmed keys", lambda: len(entries(ask(driver, "list"))) == 2)
+    expect_state(driver, ask(driver, "list"), {"a": "4", "c": "1"}, "after a trim")
+
+    trial.cluster.run(f"topic delete {trial.name}")
+    trial.create_topic("--partitions 2")
+    [written] = trial.produce([message("new", "c")]).events("written")
+    expect_state(driver, wait_for_write(driver, written), {"c": "new"}, "the new topic")
+    driver.finish()
+
+
+def table_moved_keys(trial: Trial) -> None:
+    """After partitions are added, a running and a new table have the newest value or tombstone of each moved key."""
+    trial.create_topic(f"--partitions 2 {COMPACT}")
+    writer, keys = trial.start("commands"), [f"key {number}" for number in range(24)]
+    before = put(writer, dict.fromkeys(keys, "old"))
+    running = trial.start("table")
+    expect(len(entries(ask(running, "list"))), len(keys), "the number of keys")
+    trial.cluster.run(f"topic alter {trial.name} --partitions 3 --force")
+    values: dict[str, str | None] = {key: "new" if at % 2 else None for at, key in enumerate(keys)}
+    after = put(writer, values)
+    moves = {(value, new["partition"] > old["partition"]) for value, old, new in zip(values.values(), before, after)
+             if new["partition"] != old["partition"]}
+    expect(len(moves), 4, "the kinds of moves: of values and of tombstones, up and down")
+    for driver in running, trial.start("table"):
+        expect_state(driver, ask(driver, "catch_up"), dict.fromkeys(keys[1::2], "new"), "the table")
+
+
+def table_failures(trial: Trial) -> None:
+    """A table that is full, or whose callback fails, fails each read with the cause."""
+    expect(trial.start("table").error()["code"], "UNKNOWN_TOPIC", "without a topic")
+    trial.create_topic(COMPACT)
+    writer = trial.start("commands")
+    small, failing = trial.start("table", max_bytes=10_000), trial.start("table")
+    for _ in range(5):
+        put(writer, {"a": "x" * 6_000})
+    for driver in small, failing:
+        expect(list(entries(ask(driver, "catch_up"))), ["a"], "the keys, whose old values do not count")
+    put(writer, {"b": "x" * 6_000})
+    for command in "catch_up", "list", "get":
+        expect(ask(small, command, key=encode("a")).get("code"), "TABLE_FULL", f"{command} of a full table")
+    expect(trial.start("table", max_bytes=10_000).error()["code"], "TABLE_FULL", "a load above the limit")
+    put(writer, {"a": "fail"})
+    for command in "catch_up", "list", "get":
+        expect(ask(failing, command, key=encode("a")).get("code"), "HANDLER_FAILED", f"{command} after a callback")
+
+
+def table_transaction(trial: Trial) -> None:
+    """A table has not caught up while an open transaction hides acknowledged records. It fails without its topic."""
+    trial.create_topic()
+    trial.create_topic(suffix="-out")
+    out = f"{trial.name}-out"
+    driver = trial.start("table", topic=out, timeout_ms=5_000)
+    expect(entries(ask(driver, "list")), {}, "the empty table")
+    trial.fill([f"sleep {NEVER_MS}"])
+    worker = trial.start("transform", to=out, transactional_id=trial.name)
+    uncommitted = f"consume {out} --from-beginning --until-end --isolation read_uncommitted"
+    wait_for("the transaction has written", lambda: trial.cluster.run(uncommitted))
+    trial.cluster.run(f"produce {out} --key-separator |", "a|behind\n")
+    expect(ask(driver, "catch_up").get("code"), "WAIT_TIMED_OUT", "the error")
+    worker.kill()
+    # A producer with the same transactional id aborts it.
+    trial.start("transactions").finish()
+    driver.wait_until("it has caught up", lambda: "code" not in ask(driver, "catch_up"))
+    expect_state(driver, ask(driver, "list"), {"a": "behind"}, "the table")
+    trial.cluster.run(f"topic delete {out}")
+    driver.wait_until("it has failed", lambda: ask(driver, "list").get("code") == "UNKNOWN_TOPIC")
+
+
+def long_outage(trial: Trial) -> None:
+    """A reader resumes, and outlasts its timeout. A table outlasts its tombstones, and then a loss of records."""
+    server, data = trial.cluster.servers["dev"], trial.cluster.data
+    copy = data.with_name(f"{data.name}-copy")
+    trial.stack.callback(shutil.rmtree, copy, ignore_errors=True)
+
+    def restart(change: Callable[[], object]) -> None:
+        server.stop(signal.SIGKILL)
+        change()
+        server.restart()
+
+    def restore() -> None:
+        shutil.rmtree(data)
+        copy.rename(data)
+
+    def cut_off() -> None:
+        proxy.refuses = True
+        proxy.reset()
+
+    settings = "delete.retention.ms=1000", "segment.ms=100", "min.cleanable.dirty.ratio=0"
+    trial.create_topic(COMPACT + "".join(f" --config {one}" for one in settings))
+    log = f"{trial.name}-log"
+    trial.create_topic("--partitions 3", "-log")
+    for partition in range(3):
+        trial.cluster.run(f"produce {log} --partition {partition}", f"{partition}a\n{partition}b\n")
+    writer, proxy, timeout_ms = trial.start("commands"), trial.proxy(), 4_000
+    put(writer, {"kept": "1", "gone": "1"})
+    driver = trial.start("table", proxy.address, timeout_ms=timeout_ms)
+    reader = trial.start("resume", proxy.address, topic=log, positions={0: 1, 1: 2}, timeout_ms=timeout_ms)
+    expect(entries(ask(driver, "list")), {"kept": "1", "gone": "1"}, "the loaded table")
+    reader.wait("record", 3)
+
+    cut_off()
+    began = time.monotonic()
+    driver.wait_until("it tells of the outage", lambda: not ask(driver, "list")["is_caught_up"])
+    put(writer, {"gone": None})
+
+    def is_compacted() -> bool:
+        put(writer, {"busy": "1"})
+        return "gone" not in trial.stored("%k")
+
+    wait_for("the tombstone is removed", is_compacted)
+    trial.cluster.run(f"produce {log} --partition 1", "1c\n")
+    trial.together(lambda: restart(lambda: shutil.copytree(data, copy)))
+    time.sleep(max(began + 1.5 * timeout_ms / 1000 - time.monotonic(), 0))
+    expect(entries(ask(driver, "list")), {"kept": "1", "gone": "1"}, "the table in the outage")
+    proxy.refuses = False
+    reader.wait("record", 4)
+    expect(sorted(reader.values("record")), ["0b", "1c", "2a", "2b"], "the records of the reader")
+    reader.kill()
+    driver.wait_until("it has caught up", lambda: ask(driver, "list")["is_caught_up"])
+    expect_state(driver, ask(driver, "list"), {"kept": "1", "busy": "1"}, "after the outage")
+
+    put(writer, {"kept": "lost", "lost": "1"})
+    driver.wait_until("it has the records", lambda: len(entries(ask(driver, "list"))) == 3)
+    cut_off()
+    trial.together(lambda: restart(restore))
+    proxy.refuses = False
+    driver.wait_until("it has caught up", lambda: "code" not in ask(driver, "catch_up"))
+    expect_state(driver, ask(driver, "list"), {"kept": "1", "busy": "1"}, "after a loss of records")
+
+    for positions, code in ({3: 0}, "UNKNOWN_PARTITION"), ({0: 9}, "OFFSET_OUT_OF_RANGE"):
+        expect(trial.start("resume", topic=log, positions=positions).error()["code"], code, f"resuming at {positions}")
