@@ -180,6 +180,8 @@ def long_outage(trial: Trial) -> None:
         return "gone" not in trial.stored("%k")
 
     wait_for("the tombstone is removed", is_compacted)
+    # The table must go by the shorter setting. With the longer one, its new load may take any time.
+    trial.cluster.run(f"topic alter {trial.name} --config delete.retention.ms=1d")
     trial.cluster.run(f"produce {log} --partition 1", "1c\n")
     trial.together(lambda: restart(lambda: shutil.copytree(data, copy)))
     time.sleep(max(began + 1.5 * timeout_ms / 1000 - time.monotonic(), 0))

@@ -45,14 +45,16 @@ enum Interruption {
     Failed(#[from] TableError),
 }
 
+/// A running lookup. It also returns the offsets from before its start.
+type Lookup = BoxFuture<'static, (Result<Bounds, ClientError>, Offsets)>;
+
 /// One pass over the topic.
 struct Pass {
     copy: TableCopy,
     progress: Progress,
     reader: PartitionReader,
     is_served: bool,
-    /// The running lookup. It also returns the offsets from before its start.
-    lookup: Option<BoxFuture<'static, (Result<Bounds, ClientError>, Offsets)>>,
+    lookup: Option<Lookup>,
 }
 
 pub(super) struct Feed {

@@ -26,12 +26,14 @@ use tokio_util::task::AbortOnDropHandle;
 /// The greatest age of the last round of a table that has caught up.
 const MAX_AGE: Duration = Duration::from_secs(10);
 
+type Callback = Arc<dyn Fn(TableChange) + Send + Sync>;
+
 /// Settings of a [`Table`].
 #[derive(Clone)]
 pub struct TableConfig {
     /// The limit for the records. Above it, the table fails with [`TableError::Full`]. Default 256 MiB.
     pub max_bytes: usize,
-    on_change: Option<Arc<dyn Fn(TableChange) + Send + Sync>>,
+    on_change: Option<Callback>,
 }
 
 impl TableConfig {
