@@ -119,8 +119,8 @@ pub async fn append(
     engine.replicas.room_on_disks().await;
     check_leads(partition, epoch)?;
     let log = Arc::clone(partition.log());
-    let now = engine.clock.steady();
-    let written = now.saturating_add_millis(-age_ms.max(0));
+    let now = engine.clock.latest();
+    let written = now.steady.saturating_add_millis(-age_ms.max(0));
     let bytes = batches.iter().map(Bytes::len).sum();
     let appended = blocking::run(move || {
         let pieces = Vec::from_iter(batches.iter().map(|piece| &piece[..]));

@@ -282,6 +282,6 @@ fn apply_answer(
         return Ok(false);
     }
     let batches = std::slice::from_ref(&answer.record_batches);
-    follower::append(log, epoch, batches, now, now).map_err(|error| error.to_string())?;
+    follower::append(log, epoch, batches, now.into(), now).map_err(|error| error.to_string())?;
     Ok(log.log_end_offset() < Offset(answer.log_end_offset))
 }

@@ -228,14 +228,16 @@ impl Log {
 
     /// Like [`Log::append_as_follower`], for batches in several pieces that may be cut anywhere. The pieces
     /// are written without a copy. `written` is when the last batch was written to the leader's log, by the
-    /// clock of `now`.
+    /// steady clock.
     pub fn append_pieces_as_follower(
         &self,
         batches: &[&[u8]],
         epoch: LeaderEpoch,
-        now: Timestamp,
+        now: impl Into<Moment>,
         written: Timestamp,
     ) -> Result<Offset, AppendError> {
+        let moment = now.into();
+        let now = moment.steady;
         let written = written.min(now);
         let config = self.config();
         // Do this before taking the lock, because the checksums are most of the work.
@@ -269,6 +271,10 @@ impl Log {
             }));
             let appended = headers[..count].iter().map(|header| (header, next_marker(&mut markers, header)));
             self.appended(&mut appender, appended, now, written);
+            if written < now {
+                // A restart must not make the records young again.
+                segment.correct_file_time(moment);
+            }
             headers = &headers[count..];
         }
         let flush = self.wants_flush(&appender, &config);

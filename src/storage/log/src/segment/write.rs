@@ -148,8 +148,13 @@ impl Segment {
     /// Releases the disk space that is reserved after the end. Must not run at the same time as a write.
     pub fn release_reserved(&self) -> io::Result<()> {
         if self.reserved.load(Ordering::Relaxed) > self.size() {
-            self.file()?.release_reserved()?;
-            self.file_time_changed();
+            let file = self.file()?;
+            let modified = file.modified().ok().flatten();
+            file.release_reserved()?;
+            // The time of the file is the age of the records after a restart.
+            if modified.is_none_or(|at| file.set_modified(at).is_err()) {
+                self.file_time_changed();
+            }
             self.reserved.store(self.size(), Ordering::Relaxed);
         }
         Ok(())

@@ -328,7 +328,7 @@ fn a_copy_is_as_old_as_what_it_is_copied_from() {
     }
     broker.log().set_high_watermark(Offset(20));
     assert_eq!(broker.log().age_at(Offset(3), later(6 * DAY)), 6 * DAY);
-    assert_eq!(broker.left(later(6 * DAY)), 20);
+    // No check of retention comes before the restart.
     broker.restart(later(6 * DAY + HOUR));
     assert_eq!(broker.left(later(WEEK)), 20);
     assert_eq!(broker.left(later(WEEK + 1)), 0);

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use thalweg_log::{AppendError, Log, ReadError, StorageError};
 use thalweg_runtime::blocking;
 use thalweg_types::batch::{BatchHeader, HEADER_LEN};
-use thalweg_types::{LeaderEpoch, Offset, Timestamp};
+use thalweg_types::{LeaderEpoch, Moment, Offset, Timestamp};
 
 /// Applies a message about one partition. Returns what was appended, if the message had batches.
 pub fn apply(
@@ -20,8 +20,9 @@ pub fn apply(
     epoch: LeaderEpoch,
     received: &Received,
     contact: &Arc<LeaderContact>,
-    now: Timestamp,
+    moment: Moment,
 ) -> Result<Option<AppendedBatches>, AppendError> {
+    let now = moment.steady;
     let (log, news, bytes) = (partition.log(), &received.news, received.bytes());
     let ids_end = news.end.as_ref().map_or(0, |end| end.message_ids_end).max(news.message_ids_end);
     log.expect_message_ids(Offset(ids_end))?;
@@ -32,7 +33,7 @@ pub fn apply(
         let traced = partition.start_follower_spans(epoch, &news.traces);
         // Do not trust the leader's value: a negative age would be a time in the future.
         let written = now.saturating_add_millis(news.age_ms.max(0).saturating_neg());
-        let appended = append(log, epoch, &received.batches, now, written);
+        let appended = append(log, epoch, &received.batches, moment, written);
         traced.end(&appended);
         let to = appended?;
         let bytes = bytes as u64;
@@ -65,7 +66,7 @@ pub(crate) fn append(
     log: &Log,
     epoch: LeaderEpoch,
     batches: &[Bytes],
-    now: Timestamp,
+    now: Moment,
     written: Timestamp,
 ) -> Result<Offset, AppendError> {
     let pieces: Vec<&[u8]> = batches.iter().map(|piece| &piece[..]).collect();

@@ -436,7 +436,7 @@ impl StreamTask {
                 self.shared.seams.bulk_reads.wrote(partition.topic_partition().topic.as_str());
             }
             let applied =
-                apply::apply(partition, epoch, &received, &self.contact, self.shared.seams.clock.steady());
+                apply::apply(partition, epoch, &received, &self.contact, self.shared.seams.clock.latest());
             match applied.inspect_err(|_| partition.set_in_step(None)) {
                 Ok(took) => {
                     let start = Offset(received.news.log_start_offset).min(partition.log().high_watermark());
