@@ -168,7 +168,10 @@ fn after_a_failover_each_topic_is_fenced_as_soon_as_that_is_possible() {
 #[ignore = "slow"]
 async fn a_schema_that_is_registered_during_a_switchover_is_copied() {
     let source = Site::with_topic(&[]);
-    let copy = source.mirrored();
+    // A source without a writable topic would refuse the schema.
+    source.ok("topic create own --partitions 1");
+    let copy = Site::start();
+    copy.ok(&format!("mirror create m --from {} --exclude own", source.kafka));
     let mut open = Transactional::open(&Api::connect(&source.dev).await, "open").await;
     open.write("t", 0, &["holds up the promotion"]).await.unwrap();
     let command = copy.command("mirror promote m");

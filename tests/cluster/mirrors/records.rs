@@ -177,10 +177,13 @@ fn a_tiered_copy_continues_after_a_restart_and_after_its_promotion() {
 #[test]
 #[ignore = "slow"]
 fn records_keep_their_age_whatever_their_timestamps_are() {
-    let mut source = Site::with_topic(&["retention.ms=1d"]);
+    let mut source = Site::with_topic(&["retention.ms=1d", "cleanup.policy=compact,delete"]);
     source.ok("topic create recent --partitions 1 -c retention.ms=1d");
     for topic in ["t", "recent"] {
-        source.write(&format!("{topic} --input json"), "{\"value\":\"x\",\"timestamp\":1500000000000}\n");
+        source.write(
+            &format!("{topic} --input json"),
+            "{\"key\":\"k\",\"value\":\"x\",\"timestamp\":1500000000000}\n",
+        );
     }
     source.dev.stop();
     let segment = segments(&source.dev.data_dir().join("logs"), "t", 0).remove(0);
@@ -188,8 +191,10 @@ fn records_keep_their_age_whatever_their_timestamps_are() {
     File::options().write(true).open(segment).unwrap().set_modified(written).unwrap();
     source.dev.restart();
 
-    let copy = source.mirrored();
+    let mut copy = source.mirrored();
     copy.ok("mirror promote m");
+    copy.dev.kill();
+    copy.dev.restart();
     assert_eq!(read(&copy, "t"), "x\n");
     for topic in ["t", "recent"] {
         copy.ok(&format!("topic alter {topic} -c retention.ms=10h"));

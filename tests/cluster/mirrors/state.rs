@@ -274,10 +274,64 @@ fn a_failback_keeps_a_denial_together_with_the_permission_that_it_limits() {
 #[ignore = "slow"]
 fn the_last_cluster_of_a_chain_says_that_its_source_can_lag_too() {
     let first = Site::with_topic(&[]);
-    let second = first.mirrored();
+    let mut second = first.mirrored();
     await_copy(&first, &second, "t");
     let third = second.mirrored();
     await_text(&third, "mirror describe m", "the source is a standby itself");
-    assert!(third.ok("mirror promote m --force -o json").contains("the source is a standby itself"));
     assert!(!second.ok("mirror describe m").contains("standby itself"));
+    second.dev.stop();
+    await_text(&third, "mirror describe m", "problem:");
+    assert!(third.ok("mirror promote m --force -o json").contains("the source is a standby itself"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_failback_beside_own_topics_refuses_revoked_rights_and_names_the_readers_that_stay() {
+    let first = Site::with_topic(&[]);
+    first.write("t", "job\n");
+    commit(&first, "app-group", 1);
+    first.ok("queue work app-queue t --until-end");
+    for line in ["acl add ann read *", "acl add role:staff read t", "role grant staff bob"] {
+        first.ok(line);
+    }
+    let second = Site::start();
+    second.ok(&format!("mirror create m --from {} --acls --group app-*", first.kafka));
+    second.ok("mirror promote m");
+    for line in
+        ["acl remove ann read *", "role revoke staff bob", "group delete app-group", "queue delete app-queue"]
+    {
+        second.ok(line);
+    }
+
+    first.ok("topic create own --partitions 1");
+    first.ok(&format!("mirror failback back --from {} --acls", second.kafka));
+    first.command("mirror promote back").run().refused(&["user:ann", "opens topic t"]);
+    first.ok("acl remove ann read *");
+    first.command("mirror promote back").run().refused(&["user:bob", "opens topic t"]);
+    first.ok("role revoke staff bob");
+    let promotion = first.ok("mirror promote back -o json");
+    assert!(
+        promotion.contains("group app-group stays") && promotion.contains("queue app-queue stays"),
+        "{promotion}"
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_promotion_waits_for_the_new_copy_of_a_topic_that_a_failback_sets_aside() {
+    let first = Site::with_topic(&["cleanup.policy=compact"]);
+    first.write("t --key k", "copied\n");
+    let second = first.mirrored();
+    await_copy(&first, &second, "t");
+    second.ok("mirror pause m");
+    first.write("t --key k", "missed\n");
+    first.write("t --key later --delay 1h", "reminder\n");
+    second.ok("mirror promote m --force");
+    await_text(&second, "mirror describe m", "a failback there sets them aside");
+
+    first.ok(&format!("mirror failback back --from {}", second.kafka));
+    first.ok("mirror promote back");
+    assert_eq!(read(&first, "t"), "copied\n");
+    assert!(first.ok("mirror describe back").contains("has set the former topic aside"));
+    await_text(&first, "delayed list t -o json", r#""undeliverable":true"#);
 }

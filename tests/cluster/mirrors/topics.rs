@@ -139,19 +139,21 @@ fn a_promoted_topic_keeps_its_own_schemas_and_outlives_its_abandoned_mirror() {
 #[test]
 #[ignore = "slow"]
 fn only_the_owner_of_a_topic_adds_versions_and_no_id_is_given_twice_after_a_switch_back() {
-    let refused = |site: &Site| {
-        let command = site.command("schema register t-value - --format avro").input(r#""long""#);
+    let refused = |site: &Site, subject: &str| {
+        let command = site.command(&format!("schema register {subject} - --format avro")).input(r#""long""#);
         command.run().refused(&["cluster that takes its writes"]);
     };
     let first = Site::with_topic(&[]);
     let second = first.mirrored();
     await_copy(&first, &second, "t");
-    refused(&second);
+    refused(&second, "t-value");
     second.ok("mirror promote m");
-    refused(&first);
+    refused(&first, "t-value");
+    refused(&first, "com.example.Order");
     first.ok(&format!("mirror failback back --from {}", second.kafka));
     first.ok("mirror promote back");
-    assert_ne!(register(&first, "t-value", r#""int""#), register(&second, "other", r#""string""#));
+    second.ok("topic create other --partitions 1");
+    assert_ne!(register(&first, "t-value", r#""int""#), register(&second, "other-value", r#""string""#));
 }
 
 #[test]

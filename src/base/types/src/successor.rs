@@ -49,6 +49,11 @@ impl MirrorEra {
     pub fn has_moved(self, at: Timestamp) -> bool {
         self.as_primary == Some(MovedState::All) && at < self.since
     }
+
+    /// Whether clients wrote to the topic before, and its source may never have got some of its groups and queues.
+    pub fn may_have_unmoved_readers(self) -> bool {
+        self.as_primary.is_some_and(|moved| moved != MovedState::All)
+    }
 }
 
 /// The topic that has replaced a source: the value of [`REPLACED_BY`].

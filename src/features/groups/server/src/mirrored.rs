@@ -11,6 +11,7 @@ use thalweg_proto::internal::v1::{MirroredOffsets, RestoreOffsets};
 use thalweg_proto::{ApiError, v1};
 use thalweg_state_transfer::{Cut, Mirrored, Replaced, Replacement, TopicCopy, caller, decode_part, shards};
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::successor::MirrorEra;
 use thalweg_types::{ErrorCode, PartitionId, TopicId};
 
 /// How many groups are changed at the same time.
@@ -32,6 +33,8 @@ struct Difference {
     removed: BTreeSet<(TopicId, PartitionId)>,
     /// Whether the group has a filter here, and no offsets.
     has_only_filter: bool,
+    /// Whether it has an offset in a topic of a failback, and the source may never have got it.
+    is_from_before_failback: bool,
 }
 
 impl<'a> MirroredGroups<'a> {
@@ -43,10 +46,10 @@ impl<'a> MirroredGroups<'a> {
     ) -> Result<MirroredGroups<'a>, ApiError> {
         let topics = BTreeMap::from_iter(mirrored.topics.iter().map(|topic| (&topic.name, topic)));
         let image = groups.context.metadata.snapshot();
+        let era_of = |topic: &TopicCopy| Some(image.topic_by_id(topic.id)?.mirror.as_ref()?.era());
         let is_copied = |topic: &TopicCopy, offset: &CommittedOffset| {
-            let origin = image.topic_by_id(topic.id).and_then(|topic| topic.mirror.as_ref());
             offset.is_of(topic.id)
-                && (offset.is_mirrored || origin.is_some_and(|origin| origin.era().has_moved(offset.at)))
+                && (offset.is_mirrored || era_of(topic).is_some_and(|era| era.has_moved(offset.at)))
         };
         let mut all = BTreeMap::new();
         for shard in shards(own, OFFSETS_TOPIC) {
@@ -58,7 +61,10 @@ impl<'a> MirroredGroups<'a> {
                     let topic = topics.get(name).filter(|topic| is_copied(topic, offset))?;
                     Some((topic.source_id, *partition))
                 });
+                let mut read_topics = group.offsets.keys().filter_map(|(name, _)| topics.get(name));
                 let difference = Difference {
+                    is_from_before_failback: read_topics
+                        .any(|topic| era_of(topic).is_some_and(MirrorEra::may_have_unmoved_readers)),
                     removed: copied.collect(),
                     has_only_filter: has_only_filter(&group),
                     own_filter: group.filter,
@@ -72,9 +78,15 @@ impl<'a> MirroredGroups<'a> {
 
     /// Returns notes about what the group keeps.
     async fn change(&self, id: &str, difference: &Difference) -> Result<Vec<String>, ApiError> {
-        let Difference { own_filter, source_filter, removed, has_only_filter } = difference;
+        let Difference { own_filter, source_filter, removed, has_only_filter, is_from_before_failback } =
+            difference;
         let filter = source_filter.clone().filter(|filter| filter != own_filter);
         if filter.is_none() && removed.is_empty() {
+            if *is_from_before_failback && source_filter.is_none() {
+                return Ok(vec![format!(
+                    "group {id} stays, although the source lacks it; if it was deleted there, delete it here"
+                )]);
+            }
             let is_only_here = *has_only_filter && source_filter.is_none() && self.mirrored.is_whole;
             return Ok(Vec::from_iter(
                 is_only_here.then(|| format!("group {id} has a filter only in this cluster")),

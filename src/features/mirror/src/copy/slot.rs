@@ -271,10 +271,6 @@ impl Slot {
 
     /// The age of fetched records, as their source's retention counts it.
     fn age_ms(&self, fetched: &FetchedPartition, now: Timestamp) -> i64 {
-        // Compaction and its followers need the times at which this cluster has got the records.
-        if self.assigned.config.cleanup_policy.compact {
-            return 0;
-        }
         if self.assigned.origin.can_fence {
             return fetched.age_ms.unwrap_or(0);
         }

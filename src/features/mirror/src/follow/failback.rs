@@ -74,40 +74,50 @@ pub fn deleted_at_source(link: Link<'_>, view: &View) -> Findings {
 /// The groups and queues of the source, which one round reads at most once.
 pub type SourceGroups = OnceCell<Vec<SourceGroup>>;
 
+/// What [`adopt`] has done with a topic.
+pub enum Adoption {
+    /// Its copy goes on from the fork.
+    Continued,
+    /// It is gone, and must be copied anew.
+    SetAside,
+}
+
 /// Lets the replicas set their divergent records aside, and continue from the fork. If the rest of a log cannot be
-/// trusted, the whole topic is set aside, and the next round copies it anew.
+/// trusted, the whole topic is set aside.
 pub async fn adopt(
     link: Link<'_>,
     view: &View,
     own: &TopicImage,
     source: &SourceTopic,
     groups: &SourceGroups,
-) -> Result<(), Problem> {
+) -> Result<Adoption, Problem> {
     let own_bounds = own_bounds(link, own).await?;
-    let change = match fork_points(link, view, own, source, &own_bounds, groups).await? {
-        None => {
-            tracing::warn!(mirror = link.name, topic = %own.name, id = %own.id, "the whole topic is set aside");
-            TopicChange::SetAside
-        }
-        Some(points) => {
-            if points.iter().zip(&own_bounds).any(|(point, (_, end))| *end > point.offset) {
-                own_groups::rewind_to_fork(link, own, &points).await?;
-            }
-            let origin = topics::origin(link, source);
-            let moved_state = own.config.replaced_by.as_ref().map(|one| one.moved_state).unwrap_or_default();
-            TopicChange::Adopt(TopicMirror {
-                can_fence: true,
-                caught_up_at: own
-                    .config
-                    .replaced_by
-                    .as_ref()
-                    .map_or(origin.since, |successor| successor.since),
-                fork: Some(Fork { set_aside_as: TopicId(rand::random()), points, moved_state }),
-                ..origin
-            })
-        }
+    let Some(points) = fork_points(link, view, own, source, &own_bounds, groups).await? else {
+        tracing::warn!(mirror = link.name, topic = %own.name, id = %own.id, "the whole topic is set aside");
+        link.mirrors.change_topics(link.name, vec![(own.id, TopicChange::SetAside)]).await?;
+        return Ok(Adoption::SetAside);
     };
-    Ok(link.mirrors.change_topics(link.name, vec![(own.id, change)]).await?)
+    if points.iter().zip(&own_bounds).any(|(point, (_, end))| *end > point.offset) {
+        own_groups::rewind_to_fork(link, own, &points).await?;
+    }
+    let origin = topics::origin(link, source);
+    let successor = own.config.replaced_by.as_ref();
+    let moved_state = successor.map(|one| one.moved_state).unwrap_or_default();
+    let change = TopicChange::Adopt(TopicMirror {
+        can_fence: true,
+        caught_up_at: successor.map_or(origin.since, |one| one.since),
+        fork: Some(Fork { set_aside_as: TopicId(rand::random()), points, moved_state }),
+        ..origin
+    });
+    link.mirrors.change_topics(link.name, vec![(own.id, change)]).await?;
+    Ok(Adoption::Continued)
+}
+
+/// The warning for the copy that replaces a set-aside topic, unless a planned promotion has moved all that it had.
+pub fn warning_of_new_copy(set_aside: &TopicImage) -> Option<String> {
+    let text = "the failback has set the former topic aside, with any records and delayed records that the source has \
+        never got; see `thalweg cluster set-aside list` and `thalweg delayed list`";
+    set_aside.config.replaced_by.as_ref()?.moved_state.is_unknown().then(|| text.to_owned())
 }
 
 /// Where each log differs from the source's. `None` if the topic must be copied anew.

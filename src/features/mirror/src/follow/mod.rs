@@ -178,7 +178,7 @@ impl Rounds {
         };
         let ends_read_at = Instant::now();
         let view = topics::view_all(link).await?;
-        let mut findings = topics::discover(link, &view).await;
+        let mut findings = topics::discover(link, &view, topics::Finder::Task).await;
         if findings.problems.iter().any(|problem| problem.is_permanent) {
             findings.notes.push("group offsets wait until all topics are copied or excluded".to_owned());
         }

@@ -3,7 +3,7 @@
 
 use super::Link;
 use super::orphans::Orphans;
-use super::rules::{grants_as_much, is_for_one_topic};
+use super::rules::{copies_members, grants_as_much, is_for_one_topic};
 use crate::CHANGE_TIME;
 use crate::problem::Problem;
 use crate::spec::{matches_all, wants_topic};
@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_metadata::MetadataImage;
 use thalweg_metadata::mirror::Fork;
 use thalweg_types::access::{
-    AccessChange, AccessRule, MAX_ACCESS_CHANGES, Resource, ResourceType, RoleMember,
+    AccessChange, AccessRule, MAX_ACCESS_CHANGES, Principal, Resource, ResourceType, RoleMember,
 };
 use thalweg_types::internal_topics::is_reserved;
 use tokio::time::Instant;
@@ -36,20 +36,10 @@ impl Revoker<'_> {
     pub async fn remove_permissions(&self) -> Result<(), Problem> {
         let image = self.link.image();
         let Some(mirror) = image.mirrors().get(self.link.name) else { return Ok(()) };
-        let mut allowed = BTreeMap::<_, Vec<&AccessRule>>::new();
-        for rule in self.of_source.iter().filter(|rule| !rule.deny) {
-            allowed.entry(&rule.principal).or_default().push(rule);
-        }
+        let allowed = by_principal(self.of_source.iter().filter(|rule| !rule.deny));
         let is_revoked = |rule: &AccessRule| {
             let selects = |topic: &str| rule.selects(Resource::topic(topic)) && !is_reserved(topic);
-            let is_allowed_at_source = |topic: &str| {
-                allowed
-                    .get(&rule.principal)
-                    .into_iter()
-                    .flatten()
-                    .any(|other| grants_as_much(other, rule, topic))
-            };
-            self.copied.iter().any(|topic| selects(topic) && !is_allowed_at_source(topic))
+            self.copied.iter().any(|topic| selects(topic) && !covers(&allowed, rule, topic))
                 && !self.own.iter().any(|topic| selects(topic))
                 && !mirror.promoted.iter().any(|topic| selects(topic.as_str()))
         };
@@ -85,6 +75,46 @@ impl Revoker<'_> {
         let ended = self.revoked_members(&image).into_iter().map(AccessChange::RemoveMember);
         let changes = lifted.map(AccessChange::RemoveRule).chain(ended).collect();
         self.change(changes).await
+    }
+
+    /// The permissions and memberships that open a copied topic only here. They may also be meant for this cluster's own
+    /// topics, so a user must decide.
+    pub fn excess_rights(&self) -> Vec<Problem> {
+        let image = self.link.image();
+        let unpromoted =
+            image.topics_of_mirror(self.link.name).filter(|(_, origin)| origin.phase.is_read_only());
+        let topics = Vec::from_iter(unpromoted.map(|(topic, _)| topic.name.as_str()));
+        let allowed = by_principal(self.of_source.iter().filter(|rule| !rule.deny));
+        let denials = Vec::from_iter(image.access().rules().iter().filter(|rule| rule.deny));
+        let denied = by_principal(denials.iter());
+        let mut problems = Vec::new();
+        for rule in self.permissions_only_here(&image) {
+            let opens = |topic: &str| {
+                rule.selects(Resource::topic(topic))
+                    && !covers(&allowed, &rule, topic)
+                    && !covers(&denied, &rule, topic)
+            };
+            if let Some(topic) = topics.iter().find(|topic| opens(topic)) {
+                problems.push(Problem::permanent(format!(
+                    "the source lacks the rule \"{rule}\", which opens topic {topic} and topics of this cluster; replace \
+                     it here with rules for those, or add it at the source"
+                )));
+            }
+        }
+        if copies_members(self.link.spec) {
+            for RoleMember { role, principal } in self.members_only_here(&image) {
+                let rules =
+                    Vec::from_iter(image.access().rules().of(role.as_str()).filter(|rule| !rule.deny));
+                let opens = |topic: &str| rules.iter().any(|rule| rule.selects(Resource::topic(topic)));
+                if let Some(topic) = topics.iter().find(|topic| opens(topic)) {
+                    problems.push(Problem::permanent(format!(
+                        "at the source, {principal} is no member of {role}, which opens topic {topic}; revoke the role \
+                         here, or grant it there"
+                    )));
+                }
+            }
+        }
+        problems
     }
 
     /// Says how many rules and memberships stay, although the source lacks them.
@@ -159,4 +189,19 @@ impl Revoker<'_> {
         }
         Ok(())
     }
+}
+
+type RulesByPrincipal<'a> = BTreeMap<&'a Principal, Vec<&'a AccessRule>>;
+
+fn by_principal<'a>(rules: impl Iterator<Item = &'a AccessRule>) -> RulesByPrincipal<'a> {
+    let mut grouped = RulesByPrincipal::new();
+    for rule in rules {
+        grouped.entry(&rule.principal).or_default().push(rule);
+    }
+    grouped
+}
+
+/// Whether one of the `others` has the principal and the operation of a rule, on a topic.
+fn covers(others: &RulesByPrincipal<'_>, rule: &AccessRule, topic: &str) -> bool {
+    others.get(&rule.principal).into_iter().flatten().any(|other| grants_as_much(other, rule, topic))
 }

@@ -141,6 +141,7 @@ async fn apply(link: Link<'_>, view: &View, source: SourceRules) -> Result<Findi
     change_members(link, &old_members, remove).await?;
     if let Some(revoker) = &revoker {
         revoker.remove_denials_and_members(&mut orphans).await?;
+        findings.problems.extend(revoker.excess_rights());
         findings.notes.extend(revoker.note_on_the_rest());
     }
     findings.extend(orphans.into_findings());

@@ -50,13 +50,24 @@ pub async fn is_carried(link: Link<'_>, address: &str) -> Result<bool, Problem> 
 
 /// Never ends.
 pub async fn follow(task: &Task, link: Link<'_>, mut reached: watch::Receiver<Reached>) {
+    let mut is_source_standby = false;
     loop {
         let begun = Instant::now();
         let mut pause = MIN_PAUSE;
         let mut findings = Findings::default();
         let is_due = task.status.following.lock().as_ref().is_some_and(|following| following.carries_state);
         if is_due && link.is_active() {
-            findings = run_round(link, &mut reached, &mut pause).await.unwrap_or_else(Findings::from);
+            match run_round(link, &mut reached, &mut pause).await {
+                Ok(found) => {
+                    is_source_standby = found.notes.iter().any(|note| note == SOURCE_IS_STANDBY);
+                    findings = found;
+                }
+                Err(problem) => {
+                    // A failover needs this note most when the source is gone.
+                    findings.notes.extend(is_source_standby.then(|| SOURCE_IS_STANDBY.to_owned()));
+                    findings.problems.push(problem);
+                }
+            }
             if let Some(following) = &mut *task.status.following.lock()
                 && findings.problems.is_empty()
             {

@@ -1,6 +1,7 @@
 //! Follows the source's topics: new ones, new partitions, and settings.
 
-use super::{Link, failback, rules, state};
+use super::failback::{self, Adoption};
+use super::{Link, rules, state};
 use crate::copy::epoch_above;
 use crate::problem::{Findings, Problem};
 use crate::source::View;
@@ -62,8 +63,19 @@ pub async fn view_all(link: Link<'_>) -> Result<View, Problem> {
     Ok(view)
 }
 
+/// Who looks for new topics. A promotion does that at the same time as the mirror's task.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Finder {
+    /// Only it takes over the topics of a failback, because that must happen once.
+    Task,
+    /// The promotion of a whole mirror waits for these topics.
+    PromotionOfAll,
+    /// Its topics belong to the mirror already.
+    PromotionOfSome,
+}
+
 /// Creates the topics and partitions that this cluster lacks. After any problem, some may still be missing.
-pub async fn discover(link: Link<'_>, view: &View) -> Findings {
+pub async fn discover(link: Link<'_>, view: &View, finder: Finder) -> Findings {
     let image = link.image();
     let mut findings = Findings::default();
     let (mut new, mut grown, mut replaced) = (Vec::new(), Vec::new(), Vec::new());
@@ -85,7 +97,11 @@ pub async fn discover(link: Link<'_>, view: &View) -> Findings {
                 }
             }
             (Ok(source), Some(own), None) => match failback::check(link, own, source) {
-                Ok(()) => replaced.push((own, source)),
+                Ok(()) if finder == Finder::Task => replaced.push((own, source)),
+                Ok(()) if finder == Finder::PromotionOfSome => {}
+                Ok(()) => findings.problems.push(Problem::transient(format!(
+                    "the failback has not taken over topic {name} yet; see `thalweg mirror describe`"
+                ))),
                 Err(problem) => findings.problems.push(problem.about(format_args!("topic {name}"))),
             },
             // The leaders of a mirror topic report this.
@@ -96,12 +112,18 @@ pub async fn discover(link: Link<'_>, view: &View) -> Findings {
         }
     }
     if !(new.is_empty() && replaced.is_empty()) && findings.ok(protect(link, view).await).is_some() {
-        findings.extend(create(link, view, &new).await);
+        findings.extend(create(link, view, &new, &[]).await);
         let groups = failback::SourceGroups::new();
         for (own, source) in replaced {
-            findings.ok(failback::adopt(link, view, own, source, &groups)
-                .await
-                .map_err(|problem| problem.about(&own.name)));
+            let name = own.name.as_str();
+            match failback::adopt(link, view, own, source, &groups).await {
+                Ok(Adoption::Continued) => {}
+                Ok(Adoption::SetAside) => {
+                    let warnings = Vec::from_iter(failback::warning_of_new_copy(own));
+                    findings.extend(create(link, view, &[(name, source)], &warnings).await);
+                }
+                Err(problem) => findings.problems.push(problem.about(name)),
+            }
         }
     }
     findings.ok(extend(link, view, &grown).await);
@@ -133,13 +155,14 @@ async fn extend(
     Ok(())
 }
 
-async fn create(link: Link<'_>, view: &View, new: &[(&str, &SourceTopic)]) -> Findings {
+/// Creates topics, each with these warnings.
+async fn create(link: Link<'_>, view: &View, new: &[(&str, &SourceTopic)], warnings: &[String]) -> Findings {
     let settings = read_settings(link, view, &Vec::from_iter(new.iter().map(|(name, _)| *name))).await;
     let starts = link.source.bounds(view, new, Bound::Start).await;
     let mut additions = Vec::new();
     for (((name, source), settings), starts) in new.iter().zip(settings).zip(starts) {
         additions.push(async move {
-            let added = async { add(link, name, source, &settings?, starts?).await };
+            let added = async { add(link, name, source, &settings?, starts?, warnings.to_vec()).await };
             added.await.map_err(|problem| problem.about(format_args!("topic {name} cannot be created")))
         });
     }
@@ -153,6 +176,7 @@ async fn add(
     source: &SourceTopic,
     settings: &SourceSettings,
     first_offsets: Vec<Offset>,
+    warnings: Vec<String>,
 ) -> Result<(), Problem> {
     let name = TopicName::new(name).map_err(|error| Problem::permanent(error.to_string()))?;
     if source.id == TopicId::default() {
@@ -183,7 +207,8 @@ async fn add(
         seed: rand::random(),
         internal: false,
     };
-    let origin = TopicMirror { first_offsets, can_fence: settings.can_fence(), ..origin(link, source) };
+    let origin =
+        TopicMirror { first_offsets, warnings, can_fence: settings.can_fence(), ..origin(link, source) };
     let epochs = source.partitions.iter().map(|partition| epoch_above(partition.epoch)).collect();
     let change = MirrorChange::AddTopic { topic, origin: Box::new(origin), epochs };
     link.mirrors.change(link.name, change).await.map_err(|error| match error.code {

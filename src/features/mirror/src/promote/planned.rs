@@ -11,6 +11,7 @@ use crate::copy::MISSED_DELETIONS;
 use crate::count;
 use crate::follow::groups::{self, Committer, SourceGroup};
 use crate::follow::promoted::{Fenced, can_fence, confirm_state, fence};
+use crate::follow::topics::Finder;
 use crate::follow::{self, Link, ends, rules, schemas, state, topics};
 use crate::problem::Problem;
 use crate::source::{View, positions};
@@ -48,7 +49,8 @@ pub(super) async fn promote(
         let mut stopped = selection.unpromoted(link);
         stopped.retain(|topic| topic.mirror.as_ref().is_some_and(|origin| origin.phase != Phase::Copying));
         change_all(link, &stopped, TopicChange::Resume).await?;
-        let mut findings = topics::discover(link, &view).await;
+        let finder = if selection.is_all() { Finder::PromotionOfAll } else { Finder::PromotionOfSome };
+        let mut findings = topics::discover(link, &view, finder).await;
         if !selection.is_all() {
             // These are about other topics.
             findings.problems.retain(|problem| !problem.is_permanent);

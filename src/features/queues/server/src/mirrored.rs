@@ -14,6 +14,7 @@ use thalweg_queue_rules::SavedQueue;
 use thalweg_state_transfer::{Cut, Mirrored, Replaced, Replacement, TopicCopy, caller, shards};
 use thalweg_types::group::GroupId;
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::successor::MirrorEra;
 use thalweg_types::{ErrorCode, Timestamp, TopicId};
 use tonic_prost::prost::Message;
 
@@ -42,6 +43,8 @@ struct BothSides {
     own_marked_topics: BTreeSet<TopicId>,
     /// Whether this cluster's queue has only settings.
     has_no_topic: bool,
+    /// Whether it reads a topic of a failback, and the source may never have got it.
+    is_from_before_failback: bool,
     source: Option<SavedQueue>,
     /// The hash of the source's parts.
     digest: u64,
@@ -55,13 +58,21 @@ impl<'a> MirroredQueues<'a> {
     ) -> Result<MirroredQueues<'a>, ApiError> {
         let image = queues.context.metadata.snapshot();
         let era_of = |id| Some(image.topic_by_id(id)?.mirror.as_ref()?.era());
+        let is_of_failback =
+            |topic: &&TopicCopy| era_of(topic.id).is_some_and(MirrorEra::may_have_unmoved_readers);
+        let of_failback = Vec::from_iter(mirrored.topics.iter().filter(is_of_failback));
         let mut all = BTreeMap::new();
         for shard in shards(own, OFFSETS_TOPIC) {
             for (id, queue) in load(own, shard).await? {
                 let of_mirror = queue.mirrored().filter(|(mirror, _)| mirror == mirrored.mirror);
+                let own_topics = queue.followed_topics(era_of);
+                let is_from_before_failback = of_failback
+                    .iter()
+                    .any(|topic| queue.reads(topic.id, &topic.name) && !own_topics.contains(&topic.id));
                 let sides = BothSides {
+                    is_from_before_failback,
                     own_digest: of_mirror.map(|(_, digest)| *digest),
-                    own_topics: queue.followed_topics(era_of),
+                    own_topics,
                     own_marked_topics: queue.marked_topics(),
                     has_no_topic: queue.has_no_topic(),
                     ..BothSides::default()
@@ -147,6 +158,12 @@ impl<'a> MirroredQueues<'a> {
         {
             return Ok(vec![format!("queue {id} has settings only in this cluster")]);
         }
+        let mut notes = Vec::new();
+        if sides.is_from_before_failback && sides.source.is_none() {
+            notes.push(format!(
+                "queue {id} stays, although the source lacks it; if it was deleted there, delete it here"
+            ));
+        }
         let mut keeps_progress = false;
         let mut keeps_settings = false;
         for request in self.requests(id, sides, topics) {
@@ -167,7 +184,6 @@ impl<'a> MirroredQueues<'a> {
                 Err(error) => return Err(error),
             }
         }
-        let mut notes = Vec::new();
         if keeps_progress {
             notes.push(format!(
                 "queue {id} keeps its own offsets and dead jobs, because it runs or has come further in this cluster"

@@ -5,6 +5,7 @@ use crate::{Rule, Schemas};
 use std::sync::Arc;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
+use thalweg_metadata::TopicImage;
 use thalweg_metadata::mirror::Mirror;
 use thalweg_proto::v1;
 use thalweg_schema_rules::{Change, Registry, SourceRegistry};
@@ -26,10 +27,22 @@ impl Schemas {
         let image = self.context.metadata.snapshot();
         let follows_schemas = |mirror: &Arc<Mirror>| mirror.spec.copies_schemas && !mirror.is_promoted;
         let name = request.subject.strip_suffix("-value").or(request.subject.strip_suffix("-key"));
-        let is_owned_elsewhere = name.and_then(|name| image.topic(name)).is_some_and(|topic| {
+        let has_other_owner = |topic: &Arc<TopicImage>| {
             let mirror = topic.unpromoted_mirror().and_then(|origin| image.mirrors().get(&origin.mirror));
             topic.config.replaced_by.is_some() || mirror.is_some_and(follows_schemas)
-        });
+        };
+        let was_primary = |topic: &Arc<TopicImage>| {
+            topic.config.replaced_by.is_some()
+                || topic.unpromoted_mirror().is_some_and(|origin| origin.fork.is_some())
+        };
+        let is_owned_elsewhere = match name.and_then(|name| image.topic(name)) {
+            Some(topic) => has_other_owner(topic),
+            // Any topic can use such a subject.
+            None => {
+                image.topics().filter(|topic| !topic.internal).all(has_other_owner)
+                    && image.topics().any(was_primary)
+            }
+        };
         // A request with an id is part of an import.
         if is_owned_elsewhere && request.id.is_none() {
             Registry::register_without_change
