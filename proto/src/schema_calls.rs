@@ -141,12 +141,19 @@ pub struct TextEncoder {
     template: v1::EncodeValuesRequest,
     /// Whether the user has named a version. Decoded texts then get it instead of their own.
     converts: bool,
+    /// Whether the texts are keys.
+    has_keys: bool,
 }
 
 impl TextEncoder {
     /// An encoder for the subject, the version and the message that a user has named.
     pub fn new(template: v1::EncodeValuesRequest) -> TextEncoder {
-        TextEncoder { converts: template.version.is_some(), template }
+        TextEncoder { converts: template.version.is_some(), has_keys: false, template }
+    }
+
+    /// Like [`Self::new`], for keys. It refuses a version that moves keys without the user's choice.
+    pub fn for_keys(template: v1::EncodeValuesRequest) -> TextEncoder {
+        TextEncoder { has_keys: true, ..TextEncoder::new(template) }
     }
 
     /// The subject.
@@ -170,11 +177,26 @@ impl TextEncoder {
                 return Err((values.len(), too_old("keep the schemas of decoded records").into()));
             }
             if answer.version != 0 {
-                self.template.version = Some(answer.version);
+                self.keep_version(answer.version).map_err(|error| (values.len(), error.into()))?;
             }
             values.extend(answer.values);
         }
         Ok(values)
+    }
+
+    /// Makes later texts get this version.
+    fn keep_version(&mut self, version: i32) -> Result<(), ApiError> {
+        let subject = &self.template.subject;
+        // The registry guards the subjects `TOPIC-key` itself.
+        if self.has_keys && self.template.version.is_none() && version > 1 && !subject.ends_with("-key") {
+            let why = format!(
+                "subject {subject:?} has had several versions, and each puts a key into another partition; name that \
+                 of the topic's keys with --key-schema-version, or over HTTP with key_schema_version"
+            );
+            return Err(ApiError::invalid("version", why));
+        }
+        self.template.version = Some(version);
+        Ok(())
     }
 
     /// The request for the first of these texts.

@@ -135,6 +135,7 @@ def compare(server: Server, version: int, prefix: bytes, messages: list[Any]) ->
 def try_file(server: Server, files: list[tuple[Any, str]]) -> None:
     """Tries the largest message types of the last file. Its name is the seed of the records."""
     registered = register(server, files)
+    references = registered.get("references", [])
     pool = descriptor_pool.DescriptorPool()
     for file, _ in files:
         pool.Add(file)
@@ -146,10 +147,12 @@ def try_file(server: Server, files: list[tuple[Any, str]]) -> None:
             messages = [source.message(descriptor) for _ in range(RECORDS)]
         except RecursionError:
             continue  # The message requires itself.
+        # Validation finds the subject by the name of the message.
+        server.post_schema(f"/subjects/{descriptor.full_name}/versions", registered["schema"], references)
         compare(server, registered["version"], prefix_of(registered["id"], types[descriptor]), messages)
     # Generated code must find the version that was registered as text.
     generated = b64encode(file.SerializeToString()).decode()
-    server.post_schema(f"/subjects/{SUBJECT}", generated, registered.get("references", []))
+    server.post_schema(f"/subjects/{SUBJECT}", generated, references)
 
 
 def main(server: Server, folder: Path) -> None:

@@ -99,7 +99,9 @@ def avro(binary: Path) -> None:
             if verdict != "invalid":
                 post(f"{url}/subjects/{number}/versions", writer)
                 ours = post(f"{url}/compatibility/subjects/{number}/versions?verbose=true", reader)
-                if ours["is_compatible"] != (verdict == "COMPATIBLE"):
+                # Java resolves types also if that changes values, such as long to float.
+                problems = [one for one in ours["messages"] if "misreads data" not in one]
+                if bool(problems) == (verdict == "COMPATIBLE"):
                     sys.exit(f"failed: Java says {verdict}, and we say {ours}\nreader {reader}\nwriter {writer}")
     counts = {verdict: verdicts.count(verdict) for verdict in ("COMPATIBLE", "INCOMPATIBLE", "invalid")}
     if min(counts["COMPATIBLE"], counts["INCOMPATIBLE"]) < PAIRS / 10:

@@ -17,7 +17,8 @@ def protobuf(binary: Path) -> None:
     folder = os.environ.get("PROTOS") or sys.exit("set PROTOS to a folder with .proto files")
     program = environment("protobuf", sys.executable, ["grpcio-tools==1.86.1", "protobuf==7.37.1"])
     with dev(binary, "--http-listen=127.0.0.1:0") as cluster:
-        cluster.run("topic create protobuf --partitions 1 --config value.schema.validation=full")
+        settings = "--config value.schema.validation=full --config value.subject.name.strategy=record"
+        cluster.run(f"topic create protobuf --partitions 1 {settings}")
         cluster.run("schema configure --compatibility none")
         command = [program, "-B", str(SOURCES / "protobuf_records.py"), cluster.http_url().rstrip("/"), folder]
         results: dict[str, str | None] = json.loads(subprocess.check_output(command))

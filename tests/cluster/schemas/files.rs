@@ -35,12 +35,13 @@ fn the_files_that_a_schema_uses_are_checked_and_registered_with_it() {
         import "shop/item.proto"; import "base/money.proto"; import "google/type/date.proto";
         message Order { Item item = 1; Money total = 2; }"#;
     let order = file("shop/order.proto", order);
-    schema(&["check", "p", &order]).run().ok();
+    schema(&["check", "p", &order]).run().refused(&["no subject \"p\"", "--new"]);
+    schema(&["check", "p", &order, "--new"]).run().ok();
     assert_eq!(subjects(), [""; 0]);
     schema(&["register", "p", &order]).run().ok();
     assert_eq!(subjects(), ["base/money.proto", "p", "shop/item.proto"]);
     money("string");
-    let check = schema(&["check", "p", &order]).run();
+    let check = schema(&["check", "p", &order, "--new"]).run();
     assert!(check.code == 1 && check.text().contains("Money.cents"), "{}", check.text());
     money("int64");
     assert_eq!(json_of(schema(&["register", "p", &order]))["version"], 2);

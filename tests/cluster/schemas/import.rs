@@ -86,8 +86,8 @@ async fn saved_responses_metadata_and_warnings_work() {
     for line in ["POST /compatibility/subjects/j/versions?verbose=true", "POST /subjects/j/versions"] {
         assert!(send(line, anything.clone()).await["warnings"][0].is_string(), "{line}");
     }
-    for command in ["check", "register"] {
-        let result = json_of(dev.cli(&["schema", command, "k", "-"]).input(anything.to_string()));
+    for command in ["schema check k - --new", "schema register k -"] {
+        let result = json_of(dev.cli(&[]).args(command.split(' ')).input(anything.to_string()));
         assert!(result["warnings"][0].is_string(), "{command}");
     }
 }

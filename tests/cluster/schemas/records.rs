@@ -1,6 +1,6 @@
 //! Records with a schema through all front ends: encoding, decoding and validation.
 
-use super::{ORDER, decoded, register};
+use super::{ORDER, decoded, numbered, register, try_register};
 use crate::harness::{Api, Cluster, Dev, batch_of, eventually, refused, stamped};
 use crate::http::Web;
 use serde_json::{Value, json};
@@ -22,6 +22,29 @@ pub(super) async fn start(settings: &[(&str, &str)]) -> (Dev, Api, Web) {
     api.create_topic("t", 1, settings).await;
     register(dev.cli(&[]), "t-value", ORDER);
     (dev, api, web)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_version_moves_no_keys() {
+    let (dev, _, web) = start(&[]).await;
+    let produce = |more: &[&str]| dev.cli(&["produce", "t", "--key", "k"]).args(more).input("x\n").run();
+    for subject in ["t-key", "ids"] {
+        register(dev.cli(&[]), subject, &numbered(1));
+        produce(&["--key-subject", subject]).ok();
+    }
+    try_register(dev.cli(&[]), "t-key", &numbered(2)).refused(&["each key moves"]);
+
+    // The registry cannot know that this subject has keys.
+    register(dev.cli(&[]), "ids", &numbered(2));
+    produce(&["--key-subject", "ids"]).refused(&["several versions", "--key-schema-version"]);
+    produce(&["--key-subject", "ids", "--key-schema-version", "1"]).ok();
+    let write = "POST /topics/t/records?key=k&key_subject=ids";
+    let refused = web.call(write, &[], "x").await;
+    assert!(refused.status == 400 && refused.json().to_string().contains("key_schema_version"));
+    assert_eq!(web.call(&format!("{write}&key_schema_version=1"), &[], "x").await.status, 200);
+
+    let keys = dev.cli(&["consume", "t", "--from-beginning", "--until-end", "-f", "%k"]).run().ok();
+    assert_eq!(keys.stdout, b"\0\0\0\0\x02\x02k".repeat(4));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -22,7 +22,9 @@ pub async fn run(global: &Global, args: SchemaArgs) -> Result<(), CliError> {
     let admin = connect(global).await?.admin();
     let (lines, value) = match args.command {
         SchemaCommand::Register { schema, normalize } => register::run(&admin, schema, normalize).await?,
-        SchemaCommand::Check(schema) => return check(global, &admin, schema).await,
+        SchemaCommand::Check { schema, may_be_new } => {
+            return check(global, &admin, schema, may_be_new).await;
+        }
         SchemaCommand::List { subject, deleted } => list(&admin, subject, deleted).await?,
         SchemaCommand::Show { subject, number, id } => show(&admin, subject, number, id).await?,
         SchemaCommand::Delete { subject, number, permanent } => {
@@ -70,13 +72,16 @@ fn read_schemas(args: &SchemaFile) -> Result<(proto::Schema, Vec<proto::SchemaIm
     }
 }
 
-async fn check(global: &Global, admin: &Admin, file: SchemaFile) -> Result<(), CliError> {
+async fn check(global: &Global, admin: &Admin, file: SchemaFile, may_be_new: bool) -> Result<(), CliError> {
     let (schema, imports) = read_schemas(&file)?;
     let request =
         proto::CheckSchemaRequest { schema: Some(schema), subject: file.subject, version: None, imports };
     let subject = &request.subject;
     let proto::CheckSchemaResponse { problems, warnings } =
         admin.check_schema(&request).await.map_err(schema_error)?;
+    if !may_be_new {
+        require_subject(admin, subject).await?;
+    }
     let mut value = json!({"subject": subject, "compatible": problems.is_empty(), "problems": problems});
     report_warnings(&warnings, &mut value);
     match global.output {
@@ -88,18 +93,26 @@ async fn check(global: &Global, admin: &Admin, file: SchemaFile) -> Result<(), C
             print_lines(problems.iter().map(|problem| problem.replace(char::is_control, " ")))?
         }
     }
-    let latest = proto::ListSchemaVersionsRequest {
-        subject: subject.clone(),
-        latest_only: true,
-        ..Default::default()
-    };
-    if admin.list_schema_versions(&latest).await.map_err(schema_error)?.versions.is_empty() {
-        eprintln!("warning: subject {subject} has no versions, so nothing was compared");
-    }
     match problems.is_empty() {
         true => Ok(()),
         false => Err(CliError::failed(format_args!("the schema is incompatible with subject {subject}"))),
     }
+}
+
+/// Fails for a subject without versions. Each schema is compatible with it, which would hide a mistyped name.
+async fn require_subject(admin: &Admin, subject: &str) -> Result<(), CliError> {
+    let latest = proto::ListSchemaVersionsRequest {
+        subject: subject.to_owned(),
+        latest_only: true,
+        ..Default::default()
+    };
+    if admin.list_schema_versions(&latest).await.map_err(schema_error)?.versions.is_empty() {
+        return Err(CliError::failed(format_args!(
+            "there is no subject {subject:?}, so nothing was compared"
+        ))
+        .with_hint(format!("if the subject is new, add --new; otherwise {LIST_SUBJECTS}")));
+    }
+    Ok(())
 }
 
 async fn list(admin: &Admin, subject: Option<String>, include_deleted: bool) -> Output {

@@ -175,7 +175,7 @@ pub struct EncodingArgs {
     /// Each key is JSON. Encode it with the latest schema of the subject TOPIC-key
     #[arg(long, env = "THALWEG_ENCODE_KEY", value_parser = FalseyValueParser::new())]
     pub encode_key: bool,
-    /// Encode the keys with the latest schema of this subject
+    /// Encode the keys with this subject. After its first version, name the version, unless the name ends with -key
     #[arg(long, env = "THALWEG_KEY_SUBJECT", value_name = "SUBJECT")]
     pub key_subject: Option<String>,
     /// Like --schema-version, for the keys

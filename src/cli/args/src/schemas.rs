@@ -28,8 +28,14 @@ subject with its name: the path of an import, Avro's full name, or the path in a
         #[arg(long, env = "THALWEG_SCHEMA_NORMALIZE", value_parser = FalseyValueParser::new())]
         normalize: bool,
     },
-    /// Check that a schema is compatible with a subject. The exit status is 1 if it is not
-    Check(SchemaFile),
+    /// Check that a schema is compatible with a subject. The exit status is 1 if it is not, or if the subject does not exist
+    Check {
+        #[command(flatten)]
+        schema: SchemaFile,
+        /// Also succeed if the subject does not exist yet
+        #[arg(long = "new", env = "THALWEG_SCHEMA_NEW", value_parser = FalseyValueParser::new())]
+        may_be_new: bool,
+    },
     /// List the subjects with their latest versions, or all versions of one subject
     #[command(visible_alias = "ls")]
     List {

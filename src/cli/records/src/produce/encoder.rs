@@ -30,7 +30,8 @@ impl Encoder {
                     message: message.clone().unwrap_or_default(),
                     ..Default::default()
                 };
-                is_wanted.then(|| TextEncoder::new(template))
+                let new = if part == "key" { TextEncoder::for_keys } else { TextEncoder::new };
+                is_wanted.then(|| new(template))
             };
         let flags = &args.encoding;
         let key = encoder(

@@ -38,7 +38,7 @@ impl Budget {
         self.steps == 0
     }
 
-    /// Notes a difference that is compatible, but changes the meaning of values.
+    /// Notes a difference that is compatible, but can change the meaning of values.
     pub(crate) fn warn(&mut self, warning: fmt::Arguments<'_>) {
         if self.warnings.len() < MAX_PROBLEMS {
             let warning = shortened(&warning.to_string(), 400);

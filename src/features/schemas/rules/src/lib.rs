@@ -11,6 +11,7 @@ mod data;
 mod imports;
 mod json;
 mod json_text;
+mod meaning;
 mod parsed;
 mod protobuf;
 mod registry;

@@ -1,6 +1,7 @@
 //! [`Parsed`]: a checked schema of any format.
 
 use crate::compare::{Budget, Problems};
+use crate::meaning::{Misreading, ReaderIs};
 use crate::revision::Revision;
 use crate::{avro, json, protobuf};
 use thalweg_proto::ApiError;
@@ -102,6 +103,41 @@ impl Parsed {
             (Types::Json(reader), Types::Json(writer)) => json::compare(reader, writer, budget),
             _ => Ok(Problems::of(format_args!("the schemas have different formats"))),
         }
+    }
+
+    /// Whether [`misreadings`](Self::misreadings) can find any. JSON has its names and numbers as they were meant.
+    pub(crate) fn can_misread(&self) -> bool {
+        !matches!(self.types, Types::Json(_))
+    }
+
+    /// The fields of `writer` whose values a reader with this schema takes for other values.
+    pub(crate) fn misreadings(
+        &self,
+        writer: &Parsed,
+        reader_is: ReaderIs<'_, Parsed>,
+        budget: &mut Budget,
+    ) -> Result<Vec<Misreading>, ApiError> {
+        match (&self.types, &writer.types) {
+            (Types::Avro(reader), Types::Avro(writer)) => {
+                Ok(avro::misreadings(reader, writer, matches!(reader_is, ReaderIs::Older), budget)?.0)
+            }
+            (Types::Protobuf(reader), Types::Protobuf(writer)) => {
+                let reader_is = match reader_is {
+                    ReaderIs::Older => ReaderIs::Older,
+                    ReaderIs::Later { previous: Parsed { types: Types::Protobuf(previous), .. } } => {
+                        ReaderIs::Later { previous }
+                    }
+                    _ => ReaderIs::Next,
+                };
+                Ok(protobuf::misreadings(reader, writer, reader_is, budget)?.0)
+            }
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    /// For Protobuf: the full name of the message that a writer of the subject gets if it names none.
+    pub(crate) fn default_message(&self, subject: &str) -> Option<String> {
+        if let Types::Protobuf(file) = &self.types { protobuf::default_message(file, subject) } else { None }
     }
 
     /// For a schema from another registry: the text that its clients send, if the registry has changed its meaning.

@@ -1,17 +1,44 @@
 //! Whether a reader can read a writer's data, by Avro's rules for schema resolution.
 //!
-//! As in Avro's Java library, logical types do not decide that. A change of their meaning causes a warning.
+//! As in Avro's Java library, logical types do not decide that. The same walk finds the [`misreadings`].
 
+use super::meaning::misreading;
 use super::simple::{self, JsonOrigin};
-use super::types::{Enum, Field, Kind, Logical, ROOT, Record, Type, TypeId, Types};
+use super::types::{Enum, Field, Kind, ROOT, Record, Type, TypeId, Types};
 use crate::compare::{Budget, Pairs, Problems};
+use crate::meaning::Misreadings;
 use crate::shortened;
 use std::collections::BTreeSet;
 use std::mem::discriminant;
 use thalweg_proto::ApiError;
 
 pub(crate) fn compare(reader: &Types, writer: &Types, budget: &mut Budget) -> Result<Problems, ApiError> {
-    Comparison { reader, writer, path: Vec::new(), pairs: Pairs::new(budget) }.types(ROOT, ROOT)
+    Comparison::new(reader, writer, budget).types(ROOT, ROOT)
+}
+
+/// The fields that the reader can read, but whose values it takes for other values.
+pub(crate) fn misreadings(
+    reader: &Types,
+    writer: &Types,
+    is_reader_older: bool,
+    budget: &mut Budget,
+) -> Result<Misreadings, ApiError> {
+    let mut comparison = Comparison::new(reader, writer, budget);
+    comparison.types(ROOT, ROOT)?;
+    let mut found = Misreadings::default();
+    for Misread { reader, writer, path, why } in comparison.misread {
+        let older = if is_reader_older { reader } else { writer };
+        found.add(older.0.to_string(), &path, why, budget)?;
+    }
+    Ok(found)
+}
+
+/// Two types whose values differ in their meaning.
+struct Misread {
+    reader: TypeId,
+    writer: TypeId,
+    path: String,
+    why: String,
 }
 
 struct Comparison<'a> {
@@ -20,9 +47,14 @@ struct Comparison<'a> {
     /// The reader's fields that lead to the current types.
     path: Vec<&'a str>,
     pairs: Pairs<'a, [TypeId; 2]>,
+    misread: Vec<Misread>,
 }
 
 impl<'a> Comparison<'a> {
+    fn new(reader: &'a Types, writer: &'a Types, budget: &'a mut Budget) -> Self {
+        Comparison { reader, writer, path: Vec::new(), pairs: Pairs::new(budget), misread: Vec::new() }
+    }
+
     fn types(&mut self, reader: TypeId, writer: TypeId) -> Result<Problems, ApiError> {
         if let Some(known) = self.pairs.begin(&[reader, writer])? {
             return Ok(known);
@@ -48,7 +80,7 @@ impl<'a> Comparison<'a> {
                 Ok(Problems::of(format_args!("the reader's size is {read}, and the writer's {written}")))
             }
             (Kind::Enum(read), Kind::Enum(written)) if !read.has_default => self.symbols(read, written),
-            _ => self.warn_of_change(reader, writer).map(|()| Problems::default()),
+            _ => self.check_meaning(reader_id, writer_id).map(|()| Problems::default()),
         }
     }
 
@@ -84,7 +116,7 @@ impl<'a> Comparison<'a> {
     fn any_branch(&mut self, branches: &[TypeId], writer_id: TypeId) -> Result<Problems, ApiError> {
         let types = self.reader;
         let writer: &'a Type = &self.writer[writer_id];
-        // A reader prefers the branch with the same name, so only that one may cause a warning.
+        // A reader prefers the branch with the same name, so only that one can misread a value.
         let same = branches.iter().position(|id| types[*id].branch_name() == writer.branch_name());
         self.pairs.budget.spend(same.unwrap_or(branches.len()))?;
         let mut first_problems = None;
@@ -153,15 +185,12 @@ impl<'a> Comparison<'a> {
         })
     }
 
-    fn warn_of_change(&mut self, reader: &Type, writer: &Type) -> Result<(), ApiError> {
-        let Some(change) = change_of_meaning(reader, writer) else { return Ok(()) };
-        self.pairs.budget.spend(self.path.len())?;
+    fn check_meaning(&mut self, reader: TypeId, writer: TypeId) -> Result<(), ApiError> {
+        let Some(why) = misreading(&self.reader[reader], &self.writer[writer]) else { return Ok(()) };
         let path = Vec::from_iter(self.path.iter().map(|name| shortened(name, 100))).join(".");
-        if path.is_empty() {
-            self.pairs.budget.warn(format_args!("{change}"));
-        } else {
-            self.pairs.budget.warn(format_args!("field {}: {change}", shortened(&path, 200)));
-        }
+        // The texts stay in memory.
+        self.pairs.budget.spend(path.len() + why.len())?;
+        self.misread.push(Misread { reader, writer, path, why });
         Ok(())
     }
 }
@@ -174,29 +203,6 @@ fn sources<'w>(field: &Field, writer: &'w Record) -> Vec<&'w Field> {
     }
     let names = BTreeSet::from_iter(field.aliases.iter().chain([&field.name]));
     names.into_iter().filter_map(|name| writer.field(name)).collect()
-}
-
-/// Why the reader gets other values than the writer has meant, although it can read the data.
-fn change_of_meaning(reader: &Type, writer: &Type) -> Option<String> {
-    use Logical::{Decimal, Time};
-    Some(match (reader.logical, writer.logical) {
-        (Some(Decimal(read)), Some(Decimal(written))) if read.scale != written.scale => format!(
-            "the writer's scale is {} and the reader's {}, so the reader can get wrong numbers",
-            written.scale, read.scale
-        ),
-        (Some(Decimal(read)), Some(Decimal(written))) if read.precision < written.precision => format!(
-            "the writer's precision is {} and the reader's {}, so the reader can round or refuse numbers",
-            written.precision, read.precision
-        ),
-        (Some(Decimal(_)), None) => {
-            format!("the reader takes the writer's {} for the bytes of a decimal", describe(writer))
-        }
-        (None, Some(Decimal(_))) => "the reader gets only the bytes of the writer's decimal".to_owned(),
-        (Some(Time(read)), Some(Time(written))) if read != written => {
-            format!("the writer has {written} and the reader {read}, so the reader can get wrong times")
-        }
-        _ => return None,
-    })
 }
 
 fn describe(of: &Type) -> String {

@@ -7,6 +7,7 @@ mod data;
 mod decimal;
 mod digits;
 mod from_json;
+mod meaning;
 mod print;
 mod simple;
 #[cfg(test)]
@@ -15,7 +16,7 @@ mod time;
 mod to_json;
 mod types;
 
-pub(crate) use compare::compare;
+pub(crate) use compare::{compare, misreadings};
 pub(crate) use data::Codec;
 pub(crate) use print::{may_have_ambiguous_name, type_names};
 pub(crate) use types::Types;

@@ -3,6 +3,7 @@
 use super::binary::{write_bytes, write_count, write_long};
 use super::types::{Kind, Logical, Type};
 use super::{decimal, digits};
+use crate::data::parse_integer;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use std::str::FromStr;
@@ -23,8 +24,8 @@ pub(super) fn encode(of: &Type, json: &str, source: JsonOrigin, out: &mut Vec<u8
     match &of.kind {
         Kind::Null if json == "null" => {}
         Kind::Boolean => out.push(json.parse::<bool>().ok()?.into()),
-        Kind::Int => write_long(i32::try_from(whole_number(of, json)?).ok()?.into(), out),
-        Kind::Long => write_long(whole_number(of, json)?, out),
+        Kind::Int => write_long(i32::try_from(whole_number(of, json, source)?).ok()?.into(), out),
+        Kind::Long => write_long(whole_number(of, json, source)?, out),
         Kind::Float => out.extend(float::<f32>(json, source)?.to_le_bytes()),
         Kind::Double => out.extend(float::<f64>(json, source)?.to_le_bytes()),
         Kind::String => write_bytes(string(json)?.as_bytes(), out),
@@ -43,10 +44,11 @@ fn string(json: &str) -> Option<String> {
     serde_json::from_str(json).ok()
 }
 
-fn whole_number(of: &Type, json: &str) -> Option<i64> {
+fn whole_number(of: &Type, json: &str, source: JsonOrigin) -> Option<i64> {
     match of.logical {
         Some(Logical::Time(time)) if json.starts_with('"') => time.number(&string(json)?),
-        _ => json.parse().ok(),
+        _ if source == JsonOrigin::Default => json.parse().ok(),
+        _ => parse_integer(json)?.try_into().ok(),
     }
 }
 
@@ -63,7 +65,8 @@ fn bytes(of: &Type, json: &str, source: JsonOrigin) -> Option<Vec<u8>> {
             string(json)?.chars().map(|one| u8::try_from(one).ok()).collect()
         }
         Some(Logical::Decimal(_)) if source == JsonOrigin::Default && may_be_rounded(json) => None,
-        Some(Logical::Decimal(decimal)) => decimal.bytes(json.trim_matches('"')),
+        // A string is refused. In Avro's own JSON it has the bytes, so "09" can mean 9 or 123.45.
+        Some(Logical::Decimal(decimal)) => decimal.bytes(json),
         _ => STANDARD.decode(string(json)?).ok(),
     }
 }
@@ -84,6 +87,8 @@ fn float<F: FromStr + ToString + Into<f64> + Copy>(json: &str, source: JsonOrigi
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rounding {
     None,
+    /// Only the form: 12.0 becomes 12.
+    ToInteger,
     ToDouble,
     ToFloat,
 }
@@ -95,6 +100,7 @@ pub(super) fn rounding(of: &Type, json: &str) -> Option<Rounding> {
         (_, Some(Logical::Time(_))) => return None,
         (Kind::Float, _) => (f64::from(json.parse::<f32>().ok()?), Rounding::ToFloat),
         (Kind::Double, _) => (json.parse::<f64>().ok()?, Rounding::ToDouble),
+        (Kind::Int | Kind::Long, _) if json.contains(['.', 'e', 'E']) => return Some(Rounding::ToInteger),
         _ => return Some(Rounding::None),
     };
     // A whole number needs all its digits, because a `long` would keep them.

@@ -1,4 +1,4 @@
-//! Legacy schemas, unions, exact numbers, times and warnings. In all texts, `'` stands for `"`.
+//! Legacy schemas, unions, exact numbers, times and misreadings. In all texts, `'` stands for `"`.
 
 use super::Codec;
 use crate::compare::Budget;
@@ -51,14 +51,15 @@ fn assert_refused(schema: &str, value: &str, why: &str) {
     assert!(error.contains(why), "{value}: {error}");
 }
 
-/// Checks that the reader can read the writer, and returns the warnings.
+/// Checks that the reader can read the writer, and returns what it misreads.
 #[track_caller]
-fn warnings(writer: &str, reader: &str) -> String {
+fn misread(writer: &str, reader: &str) -> String {
     let [writer, reader] = [writer, reader].map(|schema| super::parse(&json(schema), &[]).unwrap().0);
     let mut budget = Budget::default();
     let problems = super::compare(&reader, &writer, &mut budget).unwrap();
     assert!(problems.is_empty(), "{problems:?}");
-    budget.take_warnings().join("\n")
+    let found = super::misreadings(&reader, &writer, false, &mut budget).unwrap();
+    Vec::from_iter(found.0.into_iter().map(|one| one.description)).join("\n")
 }
 
 #[test]
@@ -76,7 +77,7 @@ fn legacy_schemas_break_a_rule_and_still_work() {
     ] {
         assert!(forms(&schema).unwrap().broken_rule.unwrap().message.contains(rule), "{schema}");
         assert_eq!(again(&schema, value, Times::Plain), value);
-        assert_eq!(warnings(&schema, &schema), "");
+        assert_eq!(misread(&schema, &schema), "");
     }
     let legacy = json(&record("shop-db.V", &[]));
     let user = json(&record("Größe", &[("名前", "'shop-db.V'")]));
@@ -113,26 +114,60 @@ fn a_late_or_repeated_definition_is_stored_at_its_first_use() {
 fn a_new_doc_is_compatible_although_an_alias_names_another_field() {
     let with =
         |doc: &str| record("R", &[("a", &format!("'int','aliases':['b'],'doc':'{doc}'")), ("b", "'int'")]);
-    assert_eq!(warnings(&with("old"), &with("new")), "");
+    assert_eq!(misread(&with("old"), &with("new")), "");
 }
 
 #[test]
-fn another_scale_or_unit_causes_a_warning() {
+fn a_misreading_has_its_field_and_an_example() {
     let millis = logical("long", "timestamp-millis");
     let debezium = |name| format!("{{'type':'long','connect.name':'io.debezium.time.{name}'}}");
-    let nested = |of: &str| record("R", &[("a", &record("I", &[("b", &format!("['double',{of}]"))]))]);
-    for (writer, reader, warning) in [
-        (decimal(9, 2), decimal(9, 4), "field a.b: the writer's scale is 2 and the reader's 4"),
-        (decimal(9, 2), decimal(5, 2), "precision is 9"),
-        ("'string'".to_owned(), decimal(9, 2), "bytes of a decimal"),
-        (millis.clone(), logical("long", "timestamp-micros"), "the reader a timestamp in microseconds"),
+    let nested = |of: &str| record("R", &[("a", &record("I", &[("b", &format!("['null',{of}]"))]))]);
+    for (writer, reader, example) in [
+        (decimal(9, 2), decimal(9, 4), "12.34 is read as 0.1234"),
+        (decimal(9, 2), decimal(5, 2), "1000.01 can be read as 1000.00"),
+        ("'string'".to_owned(), decimal(9, 2), "\"09\" are read as 123.45"),
+        (decimal(9, 2), "'bytes'".to_owned(), "0.49 is read as the bytes"),
+        (
+            millis.clone(),
+            logical("long", "timestamp-micros"),
+            "2026-01-31T12:00:00.000Z is read as 1970-01-21T",
+        ),
+        (logical("long", "timestamp-micros"), millis.clone(), "is read as a time that is out of range"),
         (debezium("Timestamp"), debezium("MicroTimestamp"), "a local timestamp in milliseconds"),
+        (logical("int", "date"), millis.clone(), "2026-01-31 is read as 1970-01-01T00:00:20.484Z"),
+        ("'long'".to_owned(), "'double'".to_owned(), "9007199254740993 is read as 9007199254740992"),
+        ("'int'".to_owned(), "'float','long'".to_owned(), "16777217 is read as 16777216"),
     ] {
-        assert!(warnings(&nested(&writer), &nested(&reader)).contains(warning), "{warning}");
+        let found = misread(&nested(&writer), &nested(&reader));
+        assert!(found.starts_with("a.b: ") && found.contains(example), "{found}");
     }
-    assert!(warnings(&logical("int", "date"), &millis).starts_with("the writer has a date"));
-    assert_eq!(warnings(&decimal(5, 2), &decimal(9, 2)), "");
-    assert_eq!(warnings("'long'", &millis), "");
+    assert_eq!(misread(&decimal(5, 2), &decimal(9, 2)), "");
+    assert_eq!(misread("'long'", &millis), "");
+    assert_eq!(misread("'long'", "['double','long']"), "");
+    assert_eq!(misread("['int','float','string']", "['double','bytes']"), "");
+}
+
+#[test]
+fn a_decimal_in_quotes_is_refused_because_it_can_be_avros_own_json() {
+    let nullable = format!("['null',{}]", decimal(10, 2));
+    assert_refused(&decimal(10, 2), "'09'", "a decimal without quotes");
+    assert_refused(&nullable, "{'bytes':'09'}", "a decimal without quotes");
+    assert_eq!(again(&nullable, "{'bytes':123.45}", Times::Plain), "123.45");
+}
+
+#[test]
+fn a_whole_number_can_have_a_point_or_an_exponent() {
+    for (schema, value, stored) in [
+        ("'long'", "12.0", "12"),
+        ("'int'", "-1.2e3", "-1200"),
+        ("['long','double']", "12.0", "{'double':12.0}"),
+        ("['float','long']", "16777217.0", "{'long':16777217}"),
+    ] {
+        assert_eq!(again(schema, value, Times::Plain), stored);
+    }
+    assert_refused("'long'", "12.5", "expected long");
+    assert_refused("'long'", "12.00000000000000000001", "expected long");
+    assert_refused("'int'", "3e9", "expected int");
 }
 
 #[test]

@@ -45,6 +45,12 @@ impl TimeType {
         IsoTime { kind: self.kind, nanos: i128::from(number) * self.unit.nanos() }.text(self.unit.decimals())
     }
 
+    /// The number of a time to show in an example: noon, on 31 January 2026.
+    pub(super) fn example(self) -> i64 {
+        let day = if self.kind == TimeKind::TimeOfDay { 0 } else { 20_484 };
+        ((day * NANOS_OF_DAY + NANOS_OF_DAY / 2) / self.unit.nanos()) as i64
+    }
+
     /// The number for a text. `None` if that would need rounding, or a guess of the time zone.
     pub(super) fn number(self, text: &str) -> Option<i64> {
         let time = IsoTime::parse(text)?;

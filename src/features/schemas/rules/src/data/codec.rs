@@ -1,12 +1,14 @@
 //! [`Codec`]: a schema of any format that is prepared for data.
 
 use super::framing::Framed;
-use super::{Fault, Formats, MAX_DEPTH, Steps, Times};
+use super::validate::Rule;
+use super::{Fault, MAX_DEPTH, Steps, Times};
 use crate::parsed::{Referenced, without_marks};
 use crate::revision::Revision;
 use crate::{avro, json, protobuf};
 use thalweg_json::BETWEEN_MESSAGES;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::config::SubjectStrategy;
 
 /// A schema that is prepared for data.
 pub(super) enum Codec {
@@ -46,15 +48,19 @@ impl Codec {
     }
 
     /// Checks that the data fits the schema, with no bytes left.
-    pub(super) fn check(&self, data: &Framed<'_>, formats: Formats, steps: &mut Steps) -> Result<(), Fault> {
+    pub(super) fn check(&self, data: &Framed<'_>, rule: Rule, steps: &mut Steps) -> Result<(), Fault> {
         match self {
             Codec::Avro(codec) => codec.check(data.payload(), steps),
             Codec::Protobuf(codec) => {
                 // Most consumers cannot read data without message indexes.
                 let (message, payload) = indexed_message(codec, data, steps)?;
+                // With another strategy, the subject has the name of the message.
+                if rule.strategy == SubjectStrategy::Topic {
+                    codec.check_topic_message(message)?;
+                }
                 codec.check(message, payload, steps)
             }
-            Codec::Json(codec) => codec.check(data.payload(), formats, steps),
+            Codec::Json(codec) => codec.check(data.payload(), rule.formats, steps),
         }
     }
 

@@ -183,14 +183,11 @@ impl Encoder<'_> {
         if requested.is_empty() && names_schema(origin) && !file.has_one_message() {
             return Err(refusal("it does not tell which message of its schema it is; name the message"));
         }
-        if requested.is_empty()
-            && let Some(record) = self.request.subject.rsplit('-').next()
-            && !["key", "value"].contains(&record)
-            && let Ok(named_by_subject) = file.message_named(&format!(".{record}"))
-        {
-            return Ok(named_by_subject);
-        }
-        file.message_named(requested).map_err(|why| ApiError::invalid("message", why))
+        let found = match requested.as_str() {
+            "" => file.default_message(&self.request.subject),
+            name => file.message_named(name),
+        };
+        found.map_err(|why| ApiError::invalid("message", why))
     }
 }
 

@@ -150,7 +150,7 @@ const AVRO_ORDER: &str = concat!(
 fn avro_becomes_json_with_exact_numbers_and_back() {
     let topic = avro_order();
     assert_eq!(topic.again(AVRO_ORDER), AVRO_ORDER);
-    let short = r#" {"extra": {"x": 1.5, "y": {"kind": "NEW"}}, "items": [], "tax": {"Fee": "2"}, "fee": 0, "price": 1.5, "id": 1}"#;
+    let short = r#" {"extra": {"x": 1.5, "y": {"kind": "NEW"}}, "items": [], "tax": {"Fee": 2}, "fee": 0, "price": 1.5, "id": 1}"#;
     let whole = concat!(
         r#"{"id":1,"price":1.50,"fee":0.000,"tax":2.000,"items":[],"#,
         r#""extra":{"x":{"double":1.5},"y":{"shop.Item":{"kind":"NEW","weight":0.5,"mark":"/w=="}}}}"#

@@ -116,7 +116,7 @@ impl RecordReader<'_> {
         if self.validation.quick_steps.is_some() && matches!(**codec, Codec::Json(_)) {
             return Err(Refusal::NeedsTime);
         }
-        self.with_steps(data, |steps| codec.check(data, rule.formats, steps))
+        self.with_steps(data, |steps| codec.check(data, rule, steps))
             .map_err(|fault| Refusal::Invalid(format!("does not fit the schema with id {id}: {fault}")))
     }
 

@@ -4,7 +4,7 @@ use super::Linked;
 use super::names::declared;
 use super::print::{label, type_name};
 use crate::compare::{Budget, Pairs, Problems};
-use prost_reflect::{FieldDescriptor, Kind, MapKey, MessageDescriptor, OneofDescriptor};
+use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, OneofDescriptor};
 use std::collections::HashSet;
 use thalweg_proto::ApiError;
 
@@ -18,9 +18,7 @@ pub(crate) fn compare(reader: &Linked, writer: &Linked, budget: &mut Budget) -> 
         )));
     }
     let (mut pairs, mut problems) = (Pairs::new(budget), Problems::default());
-    for written in
-        writer.parent_pool().all_messages().filter(|one| one.parent_file() == *writer && !one.is_map_entry())
-    {
+    for written in own_messages(writer) {
         let name = name_in_package(&written);
         match reader
             .parent_pool()
@@ -36,7 +34,12 @@ pub(crate) fn compare(reader: &Linked, writer: &Linked, budget: &mut Budget) -> 
 
 type MessagePairs<'a> = Pairs<'a, [String; 2]>;
 
-fn name_in_package(message: &MessageDescriptor) -> &str {
+/// The messages that a file declares, also the nested ones.
+pub(super) fn own_messages(file: &FileDescriptor) -> impl Iterator<Item = MessageDescriptor> {
+    file.parent_pool().all_messages().filter(move |one| one.parent_file() == *file && !one.is_map_entry())
+}
+
+pub(super) fn name_in_package(message: &MessageDescriptor) -> &str {
     message.full_name()[message.package_name().len()..].trim_start_matches('.')
 }
 
@@ -81,12 +84,7 @@ fn messages(
         problems.add(declared(read.name()), format_args!("the writer lacks this required field"));
     }
     for oneof in reader.oneofs() {
-        // The writer can set two fields at once, unless they are in one oneof.
-        let written = Vec::from_iter(oneof.fields().filter_map(|read| writer.get_field(read.number())));
-        if let Some([one, other]) = written
-            .windows(2)
-            .find(|two| oneof_of(&two[0]).is_none() || oneof_of(&two[0]) != oneof_of(&two[1]))
-        {
+        if let Some([one, other]) = fields_set_together(&oneof, writer) {
             problems.add(
                 oneof.name(),
                 format_args!(
@@ -100,6 +98,25 @@ fn messages(
     pairs.end(pair, problems)
 }
 
+/// Two fields of a reader's oneof that the writer can set at once, because it does not have them in one oneof.
+pub(super) fn fields_set_together(
+    oneof: &OneofDescriptor,
+    writer: &MessageDescriptor,
+) -> Option<[FieldDescriptor; 2]> {
+    let written = Vec::from_iter(oneof.fields().filter_map(|read| writer.get_field(read.number())));
+    let two = written
+        .windows(2)
+        .find(|two| oneof_of(&two[0]).is_none() || oneof_of(&two[0]) != oneof_of(&two[1]))?;
+    Some([two[0].clone(), two[1].clone()])
+}
+
+/// Whether the types of two fields are versions of one message, with the same encoding.
+pub(super) fn is_same_message(reader: &FieldDescriptor, writer: &FieldDescriptor) -> bool {
+    let (Kind::Message(read), Kind::Message(written)) = (reader.kind(), writer.kind()) else { return false };
+    let is_same = name_in_package(&read) == name_in_package(&written) || (reader.is_map() && writer.is_map());
+    is_same && reader.is_group() == writer.is_group()
+}
+
 fn fields(
     reader: &FieldDescriptor,
     writer: &FieldDescriptor,
@@ -108,14 +125,11 @@ fn fields(
     if reader.is_required() && !writer.is_required() {
         return Ok(Problems::of(format_args!("only the reader requires this field")));
     }
-    warn_about_units(reader, writer, pairs.budget);
     let (read, written) = (reader.kind(), writer.kind());
     let is_same = match (&read, &written) {
         (Kind::Message(read), Kind::Message(written)) => {
-            let is_same =
-                name_in_package(read) == name_in_package(written) || (reader.is_map() && writer.is_map());
             let is_own = |message: &MessageDescriptor| message.parent_file().name() == super::OWN_NAME;
-            match is_same && reader.is_group() == writer.is_group() {
+            match is_same_message(reader, writer) {
                 // The messages of the file itself are compared under their own names.
                 true if is_own(read) && is_own(written) && !writer.is_map() => return Ok(Problems::default()),
                 true => return messages(read, written, pairs),
@@ -147,33 +161,8 @@ fn fields(
     })
 }
 
-/// Warns if a decimal has another scale, or a number another logical type, such as another unit of time.
-fn warn_about_units(reader: &FieldDescriptor, writer: &FieldDescriptor, budget: &mut Budget) {
-    for name in ["scale", "connect.name"] {
-        if let Some(read) = parameter(reader, name)
-            && let Some(written) = parameter(writer, name)
-            && read != written
-        {
-            budget.warn(format_args!(
-                "field {}.{}: the writer's {name} is {written} and the reader's {read}",
-                name_in_package(reader.parent_message()),
-                declared(reader.name())
-            ));
-        }
-    }
-}
-
-/// A parameter of a field, as Kafka Connect declares it.
-fn parameter(field: &FieldDescriptor, name: &str) -> Option<String> {
-    let option = field.parent_pool().get_extension_by_name("confluent.field_meta")?;
-    let options = field.options();
-    let (_, meta) = options.extensions().find(|(extension, _)| *extension == option)?;
-    let parameters = meta.as_message()?.get_field_by_name("params")?;
-    parameters.as_map()?.get(&MapKey::String(name.to_owned()))?.as_str().map(str::to_owned)
-}
-
 /// Types with the same result can read each other.
-fn encoding(kind: &Kind) -> &'static str {
+pub(super) fn encoding(kind: &Kind) -> &'static str {
     match kind {
         Kind::Int32 | Kind::Int64 | Kind::Uint32 | Kind::Uint64 | Kind::Bool | Kind::Enum(_) => "varint",
         Kind::Sint32 | Kind::Sint64 => "zigzag",

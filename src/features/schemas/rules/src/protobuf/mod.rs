@@ -6,9 +6,11 @@ mod declarations;
 mod known_files;
 mod limits;
 mod link;
+mod meaning;
 mod names;
 mod options;
 mod print;
+mod record_types;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -17,6 +19,7 @@ mod text;
 pub(crate) use compare::compare;
 pub(crate) use data::Codec;
 pub(crate) use link::Linked;
+pub(crate) use meaning::misreadings;
 
 use crate::parsed::{Forms, Referenced};
 use base64::Engine;
@@ -49,6 +52,11 @@ pub(crate) fn parse(text: &str, referenced: &[Referenced<'_>]) -> Result<(Linked
         format!("an option cannot be resolved, so the options are only kept as text: {}", error.message)
     }));
     Ok((linked, Forms { stored, exact, normal, inlined: None, is_generated, broken_rule: None, warnings }))
+}
+
+/// The full name of the message that a writer of the subject gets if it names none.
+pub(crate) fn default_message(linked: &Linked, subject: &str) -> Option<String> {
+    Some(record_types::default_message(&linked.file_of_records, subject)?.full_name().to_owned())
 }
 
 /// The paths of the files that a file imports, apart from those that need no reference.

@@ -298,7 +298,7 @@ fn assignments(options: &DynamicMessage) -> Vec<String> {
 }
 
 /// A value in the text format. Unlike the library's, it has the entries of maps in a fixed order.
-fn constant(kind: &Kind, value: &Value) -> String {
+pub(super) fn constant(kind: &Kind, value: &Value) -> String {
     match value {
         Value::Bool(value) => value.to_string(),
         Value::I32(value) => value.to_string(),

@@ -112,26 +112,6 @@ fn a_copy_of_confluents_options_is_used_instead_of_ours() {
 }
 
 #[test]
-fn another_scale_is_compatible_with_a_warning() {
-    let [old, new] = [2, 4].map(|scale| parse(&of_connect(scale)).0);
-    let mut budget = Budget::default();
-    assert!(compare(&old, &old, &mut budget).unwrap().is_empty());
-    assert!(compare(&new, &old, &mut budget).unwrap().is_empty());
-    assert_eq!(budget.take_warnings(), ["field Row.price: the writer's scale is 2 and the reader's 4"]);
-}
-
-#[test]
-fn another_time_unit_is_compatible_with_a_warning() {
-    let [old, new] = ["Timestamp", "MicroTimestamp"].map(|name| {
-        let option = format!("(confluent.field_meta).params = {{ key: 'connect.name' value: '{name}' }}");
-        parse(&format!("message Row {{ optional int64 at = 1 [{option}]; }}")).0
-    });
-    let mut budget = Budget::default();
-    assert!(compare(&new, &old, &mut budget).unwrap().is_empty());
-    assert!(budget.take_warnings()[0].ends_with("is Timestamp and the reader's MicroTimestamp"));
-}
-
-#[test]
 fn files_with_only_a_public_import_are_compared_by_its_messages() {
     let [old, new] = ["message M { optional int32 a = 1; }", "message M { optional string a = 1; }"]
         .map(|text| parse_with("import public 'a';", &[("a", text)]).unwrap().0);

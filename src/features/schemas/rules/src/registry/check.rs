@@ -1,6 +1,8 @@
 //! Checks a schema against its subject: the problems that refuse it as a new version, and the warnings.
 
 use super::candidate::Candidate;
+use super::meaning::MAX_CHECKED_VERSIONS;
+use super::writers::has_keys;
 use super::{Change, LATEST, Registry, Rights, check_subject, check_version, unknown_version};
 use crate::compare::{Budget, MAX_PROBLEMS};
 use crate::parsed::Parsed;
@@ -113,7 +115,7 @@ impl Registry {
         let mut budget = Budget::default();
         let mut problems = Vec::new();
         let mut warnings = warnings_of(&candidate.parsed);
-        for (number, id) in versions {
+        for &(number, id) in &versions {
             let Some(old) = &self.stored(id)?.schema else { continue };
             let found = match self.compare_with(&candidate.parsed, old, number, level, &mut budget) {
                 // This level refuses nothing, and only the warnings count.
@@ -133,7 +135,48 @@ impl Registry {
                 break;
             }
         }
+        if problems.is_empty() {
+            let found = self.check_effects(subject, candidate, &versions, level, rights);
+            if level == Compatibility::None {
+                let found = found.unwrap_or_default();
+                warnings.extend(found.problems);
+            } else {
+                let found = found?;
+                problems = found.problems;
+                warnings.extend(found.warnings);
+            }
+            warnings.truncate(MAX_PROBLEMS);
+        }
         Ok(v1::CheckSchemaResponse { problems, warnings })
+    }
+
+    /// Finds the harm that a schema does although it can be read: misread values, and changes for writers.
+    fn check_effects(
+        &self,
+        subject: &str,
+        candidate: &Candidate,
+        compared: &[(i32, i32)],
+        level: Compatibility,
+        rights: &dyn Rights,
+    ) -> Result<v1::CheckSchemaResponse, ApiError> {
+        let new = &candidate.parsed;
+        let live = self.versions_of(subject, false).rev().map(|(key, version)| (key.1, version.id));
+        let live = Vec::from_iter(live.take(MAX_CHECKED_VERSIONS));
+        // A check against an earlier version is about that version alone.
+        let follows_latest = compared.first() == live.first();
+        let mut found = v1::CheckSchemaResponse::default();
+        if new.can_misread() {
+            found = self.check_meaning(new, if follows_latest { &live } else { compared }, level, rights)?;
+        }
+        let is_new = || self.find(subject, candidate, false, |_| has_keys(subject)).is_none();
+        if follows_latest
+            && let Some(change) = self.change_for_writers(subject, new, rights)?
+            && is_new()
+        {
+            found.problems.insert(0, change);
+            found.problems.truncate(MAX_PROBLEMS);
+        }
+        Ok(found)
     }
 
     /// Refuses a schema that breaks a rule for new schemas. It passes if the caller can read it already. An Avro

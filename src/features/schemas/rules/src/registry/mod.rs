@@ -7,6 +7,7 @@ mod chosen_id;
 mod delete;
 mod ids;
 mod import;
+mod meaning;
 mod merge;
 mod mirror;
 mod read;
@@ -19,6 +20,7 @@ mod settings;
 #[cfg(test)]
 mod tests;
 mod usage;
+mod writers;
 
 pub use backup::{Draft, RestoreWarnings};
 pub use candidate::check_size;

@@ -3,6 +3,7 @@
 use super::candidate::{Candidate, check_size};
 use super::ids::IdRange;
 use super::records::Key;
+use super::writers::has_keys;
 use super::{Change, Registry, Rights, VersionKey, check_subject, forbidden};
 use crate::invalid;
 use thalweg_proto::internal::v1::{StoredSchema, StoredSchemaVersion};
@@ -47,7 +48,7 @@ impl Registry {
         }
         Err(forbidden(format!(
             "subject {:?} belongs to a mirror topic or a fenced topic; register the schema in the cluster that takes \
-             its writes",
+             its writes, or first create the topic that the subject is for",
             request.subject
         )))
     }
@@ -85,13 +86,17 @@ impl Registry {
             candidate.normalize();
         }
         // Generated code has lost the order of its source, or has written out the references. Another registry may
-        // have sorted what it was sent.
+        // have sorted what it was sent. Another order is no reason to move keys.
         let is_inlined = |stored: &StoredSchema| {
             candidate.schema.references.is_empty()
                 && stored.schema.as_ref().is_some_and(|other| !other.references.is_empty())
         };
         let found = self.find(subject, &candidate, false, |stored| {
-            normalizes || candidate.parsed.forms.is_generated || is_inlined(stored) || stored.is_imported
+            normalizes
+                || has_keys(subject)
+                || candidate.parsed.forms.is_generated
+                || is_inlined(stored)
+                || stored.is_imported
         });
         if let Some((key, version)) = found.filter(is_meant) {
             self.check_read(subject, Some(key), rights)?;

@@ -1,6 +1,8 @@
 //! The rules of the registry. Each test with a link is a fault that another registry has had.
 
 mod copies;
+mod effects;
+mod evolution;
 mod imports;
 mod numbers;
 

@@ -134,7 +134,9 @@ fn expected(of: &Type) -> String {
     let name = of.branch_name();
     match (&of.kind, of.logical) {
         (_, Some(Logical::Decimal(Decimal { precision, scale }))) => {
-            format!("a decimal of at most {precision} digits, {scale} of them after the point")
+            format!(
+                "a decimal without quotes, of at most {precision} digits, {scale} of them after the point"
+            )
         }
         (_, Some(Logical::Time(time))) => {
             format!("{name} or a text like \"{}\"", time.text(0).unwrap_or_default())

@@ -53,6 +53,25 @@ fn each_message_of_a_file_needs_its_own_subject() {
 }
 
 #[test]
+fn full_validation_takes_only_the_message_of_the_topic() {
+    let topic =
+        Topic::of(Protobuf, "message Order { message Line {} optional Order next = 1; } message Refund {}");
+    assert_eq!(topic.validate(Full, &topic.encode("{}").unwrap()), Ok(()));
+    for other in ["Refund", "Order.Line"] {
+        let value = topic.encode_as(other, "{}").unwrap();
+        assert_names(topic.validate(Full, &value), &format!("it is a {other}, and the topic takes Order;"));
+        assert_eq!(topic.validate(Id, &value), Ok(()));
+    }
+
+    let parts =
+        "message Item {} message Fee {} message Order { map<int32, Item> items = 1; optional Fee fee = 2; }";
+    let parts_first = Topic::of(Protobuf, parts);
+    let validate = |message| parts_first.validate(Full, &parts_first.encode_as(message, "{}").unwrap());
+    assert_eq!(validate("Order"), Ok(()));
+    assert_names(validate("Fee"), "the topic takes Item or Order");
+}
+
+#[test]
 fn formats_are_checked_only_on_request() {
     let topic = Topic::of(Json, r#"{"properties": {"day": {"format": "date"}}}"#);
     let reader = &mut RecordReader::new(&topic.0, &topic.1);

@@ -15,6 +15,7 @@ mod well_known;
 mod wire;
 
 use super::link::link;
+use super::record_types::{default_message, first_whole_message};
 use crate::data::{Fault, Steps, Times};
 use crate::parsed::Referenced;
 use crate::shortened;
@@ -34,6 +35,8 @@ pub(crate) struct Codec {
     types: Types,
     /// The numbers of the file's outermost messages.
     outermost: Vec<usize>,
+    /// The numbers of the messages that a topic with one type of records can have.
+    topic_messages: Vec<usize>,
 }
 
 impl Codec {
@@ -41,7 +44,11 @@ impl Codec {
         let file = link(text, referenced)?.file_of_records;
         let types = Types::of(file.parent_pool());
         let outermost = file.messages().filter_map(|message| types.named(message.full_name())).collect();
-        Ok(Codec { file, types, outermost })
+        let of_topic = file.messages().take(1).chain(first_whole_message(&file));
+        let mut topic_messages =
+            Vec::from_iter(of_topic.filter_map(|message| types.named(message.full_name())));
+        topic_messages.dedup();
+        Ok(Codec { file, types, outermost, topic_messages })
     }
 
     /// The messages that these indexes name: if the entries of maps are counted, and if not.
@@ -122,6 +129,26 @@ impl Codec {
         // The path has the number of a field of the descriptor before each index.
         let indexes = self.types[number].descriptor.path().iter().skip(1).step_by(2);
         Ok((number, indexes.map(|index| index.unsigned_abs() as usize).collect()))
+    }
+
+    /// Like [`Self::message_named`], for the message that a writer of the subject gets if it names none.
+    pub(crate) fn default_message(&self, subject: &str) -> Result<(usize, Vec<usize>), String> {
+        let message = default_message(&self.file, subject);
+        self.message_named(&message.map(|message| format!(".{}", message.full_name())).unwrap_or_default())
+    }
+
+    /// Checks that a message is the type of a topic with the subject `TOPIC-key` or `TOPIC-value`.
+    pub(crate) fn check_topic_message(&self, message: usize) -> Result<(), Fault> {
+        if self.topic_messages.contains(&message) {
+            return Ok(());
+        }
+        let expected = Vec::from_iter(self.topic_messages.iter().map(|one| self.message_name(*one)));
+        Err(Fault::new(format!(
+            "it is a {}, and the topic takes {}; for other messages of the file, use the subject name strategy \
+             topic-record",
+            self.message_name(message),
+            expected.join(" or ")
+        )))
     }
 
     /// The full name of a message.

@@ -2,7 +2,7 @@
 //! they stay exact.
 
 use super::types::Field;
-use crate::data::{Fault, varint};
+use crate::data::{Fault, parse_integer, varint};
 use crate::protobuf::names::{declared, enum_value};
 use crate::protobuf::print::type_name;
 use crate::shortened;
@@ -13,10 +13,7 @@ use prost::encoding::{WireType, encode_varint};
 use prost_reflect::Kind;
 use serde::Serialize;
 use std::str::FromStr;
-use thalweg_json::number::{Exact, nearest_float};
-
-/// From here on, a number with a point or an exponent is not taken as an integer. Its writer has probably rounded it.
-const FIRST_INEXACT_INTEGER: f64 = (1_u64 << 53) as f64;
+use thalweg_json::number::nearest_float;
 
 /// Whether this is the enum whose only value is `null` in JSON.
 pub(super) fn is_null(kind: &Kind) -> bool {
@@ -145,17 +142,6 @@ pub(super) fn from_base64(json: &str) -> Option<Vec<u8>> {
 /// Also takes the words for NaN and infinity.
 fn parse_float<F: FromStr + Into<f64> + Copy>(text: &str) -> Option<F> {
     if text.contains(|one: char| one.is_ascii_digit()) { nearest_float(text) } else { text.parse().ok() }
-}
-
-/// Also takes forms such as `1e3` and `5.0`, if they are exactly an integer.
-fn parse_integer(text: &str) -> Option<i128> {
-    if let Ok(number) = text.parse() {
-        return Some(number);
-    }
-    let nearest: f64 = text.parse().ok()?;
-    let number = nearest as i128;
-    let is_exact = Exact::parse(text)? == Exact::parse(&number.to_string())?;
-    (is_exact && nearest.abs() < FIRST_INEXACT_INTEGER).then_some(number)
 }
 
 /// The JSON that a type needs, for people.

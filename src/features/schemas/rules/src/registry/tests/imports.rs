@@ -154,20 +154,3 @@ fn an_import_protects_references_and_warns_of_a_reused_id() {
     assert!(registry.import_one(deleted(&money)).is_deleted);
     assert!(registry.import_one(version("a", 1, 2, record("A", A))).warnings[0].contains("deleted schema"));
 }
-
-#[test]
-fn a_changed_scale_gets_one_warning_at_each_level() {
-    let decimal = |scale| {
-        avro(&format!(r#"{{"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": {scale}}}"#))
-    };
-    for level in [Compatibility::None, Compatibility::Backward, Compatibility::Forward, Compatibility::Full] {
-        let mut registry = Logged::default();
-        registry.configure("s", level, SubjectMode::Unspecified).unwrap();
-        registry.register("s", decimal(2)).unwrap();
-        let warnings = registry.now.register(&request("s", decimal(4)), ALL).unwrap().answer.warnings;
-        assert!(warnings.len() == 1 && warnings[0].contains("version 1"), "{warnings:?}");
-        let check =
-            v1::CheckSchemaRequest { subject: "s".into(), schema: Some(decimal(4)), ..Default::default() };
-        assert_eq!(registry.now.check(&check, ALL).unwrap().warnings, warnings);
-    }
-}

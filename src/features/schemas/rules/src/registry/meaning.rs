@@ -1,0 +1,95 @@
+//! Checks that a new version changes the meaning of no stored value.
+//!
+//! Records outlive versions, and a field can be removed in one version and return as something else in the next. So this
+//! check covers earlier versions at every level. It ignores what the latest version misreads already: that was imported,
+//! or accepted on purpose.
+
+use super::{Registry, Rights};
+use crate::compare::{Budget, MAX_PROBLEMS};
+use crate::meaning::{Misreading, ReaderIs};
+use crate::parsed::Parsed;
+use std::collections::HashSet;
+use thalweg_proto::v1::Compatibility;
+use thalweg_proto::{ApiError, v1};
+
+/// The most versions that are checked.
+pub(super) const MAX_CHECKED_VERSIONS: usize = 100;
+
+impl Registry {
+    /// The misreadings between a new schema and the first of these versions that has some. `versions` has numbers and
+    /// ids, the latest first.
+    pub(super) fn check_meaning(
+        &self,
+        new: &Parsed,
+        versions: &[(i32, i32)],
+        level: Compatibility,
+        rights: &dyn Rights,
+    ) -> Result<v1::CheckSchemaResponse, ApiError> {
+        let mut found = v1::CheckSchemaResponse::default();
+        let mut comparison = Comparison { new, latest: None, level, budget: Budget::default() };
+        for &(number, id) in versions {
+            let Some(schema) = self.schema(id) else { continue };
+            let compared =
+                self.parse(schema, &mut comparison.budget).and_then(|old| comparison.with(old, number));
+            match compared {
+                Ok(problems) if problems.is_empty() => {}
+                Ok(problems) => {
+                    // The messages name the fields of referenced schemas.
+                    self.check_references(schema, rights)?;
+                    found.problems = problems;
+                    break;
+                }
+                // An imported version may not parse.
+                Err(_) if !comparison.budget.is_spent() => {}
+                Err(error) if comparison.latest.is_none() => return Err(error),
+                Err(_) => {
+                    found.warnings.push(format!(
+                        "the versions are too large, so those up to {number} were not checked for misread values"
+                    ));
+                    break;
+                }
+            }
+        }
+        Ok(found)
+    }
+}
+
+struct Comparison<'a> {
+    new: &'a Parsed,
+    /// The first version that was compared.
+    latest: Option<Parsed>,
+    level: Compatibility,
+    budget: Budget,
+}
+
+impl Comparison<'_> {
+    /// The problems with the version `number`.
+    fn with(&mut self, old: Parsed, number: i32) -> Result<Vec<String>, ApiError> {
+        use Compatibility::{Forward, ForwardTransitive, Full, FullTransitive};
+        let latest = self.latest.as_ref();
+        let budget = &mut self.budget;
+        let reader_is = || latest.map_or(ReaderIs::Next, |previous| ReaderIs::Later { previous });
+        let mut context = format!("the new schema misreads data of version {number}");
+        let mut found = added(self.new, latest, |newer| newer.misreadings(&old, reader_is(), budget))?;
+        if found.is_empty() && matches!(self.level, Forward | ForwardTransitive | Full | FullTransitive) {
+            context = format!("version {number} misreads data of the new schema");
+            found = added(self.new, latest, |newer| old.misreadings(newer, ReaderIs::Older, budget))?;
+        }
+        self.latest.get_or_insert(old);
+        Ok(found.iter().take(MAX_PROBLEMS).map(|one| format!("{context}: {}", one.description)).collect())
+    }
+}
+
+/// The misreadings that `find` returns for the new schema, and not for the latest version.
+fn added(
+    new: &Parsed,
+    latest: Option<&Parsed>,
+    mut find: impl FnMut(&Parsed) -> Result<Vec<Misreading>, ApiError>,
+) -> Result<Vec<Misreading>, ApiError> {
+    let mut found = find(new)?;
+    if let Some(latest) = latest.filter(|_| !found.is_empty()) {
+        let known = HashSet::<String>::from_iter(find(latest)?.into_iter().map(|one| one.place));
+        found.retain(|one| !known.contains(&one.place));
+    }
+    Ok(found)
+}

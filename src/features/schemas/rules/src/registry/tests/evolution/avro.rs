@@ -1,0 +1,118 @@
+//! Histories of one Avro field, which changes its type, disappears and returns.
+
+use super::*;
+use crate::avro::Codec;
+use crate::data::{Steps, Times, zigzag};
+use proptest::prelude::*;
+use proptest::sample::select;
+use thalweg_json::number::Exact;
+
+/// A primitive type, with the attributes of its logical type.
+#[derive(Debug, Clone, Copy)]
+struct Type(&'static str, &'static str);
+
+/// The types of each list can become each other by Avro's rules.
+const FAMILIES: [&[Type]; 2] = [
+    &[
+        Type("int", ""),
+        Type("long", ""),
+        Type("float", ""),
+        Type("double", ""),
+        Type("int", r#","logicalType":"date""#),
+        Type("int", r#","logicalType":"time-millis""#),
+        Type("long", r#","logicalType":"time-micros""#),
+        Type("long", r#","logicalType":"timestamp-millis""#),
+        Type("long", r#","logicalType":"timestamp-micros""#),
+        Type("long", r#","logicalType":"local-timestamp-millis""#),
+    ],
+    &[
+        Type("string", ""),
+        Type("bytes", ""),
+        Type("bytes", r#","logicalType":"decimal","precision":4,"scale":2"#),
+        Type("bytes", r#","logicalType":"decimal","precision":9,"scale":2"#),
+        Type("bytes", r#","logicalType":"decimal","precision":9,"scale":4"#),
+    ],
+];
+
+/// Each type writes those that it can hold.
+const VALUES: [&str; 8] =
+    ["-1", "1000", "16777217", "9007199254740993", "0.5", "12345.75", r#""abcd""#, r#""/w==""#];
+
+impl Type {
+    fn schema(self) -> String {
+        format!(r#"{{"type":"{}"{}}}"#, self.0, self.1)
+    }
+
+    fn codec(self) -> Codec {
+        Codec::of(&record("R", &format!(r#"{{"name":"v","type":{}}}"#, self.schema())).text, &[]).unwrap()
+    }
+
+    fn encode(self, value: &str) -> Option<Vec<u8>> {
+        let mut data = Vec::new();
+        self.codec().encode(&format!(r#"{{"v":{value}}}"#), &mut Steps::default(), &mut data).ok()?;
+        Some(data)
+    }
+
+    /// The value as JSON.
+    fn decode(self, data: &[u8], times: Times) -> Option<String> {
+        let json = self.codec().decode(data, times, &mut Steps::default()).ok()?;
+        Some(json.strip_prefix(r#"{"v":"#)?.strip_suffix('}')?.to_owned())
+    }
+}
+
+/// The data after the promotions of Avro's specification. `None` if a reader fails.
+fn promoted(writer: Type, reader: Type, data: &[u8]) -> Option<Vec<u8>> {
+    let whole = || zigzag(&mut &*data).unwrap();
+    Some(match (writer.0, reader.0) {
+        ("int" | "long", "float") => (whole() as f32).to_le_bytes().into(),
+        ("int" | "long", "double") => (whole() as f64).to_le_bytes().into(),
+        ("float", "double") => f64::from(f32::from_le_bytes(data.try_into().unwrap())).to_le_bytes().into(),
+        ("int", "long") | ("string", "bytes") | ("bytes", "string") => data.into(),
+        (written, read) if written == read => data.into(),
+        _ => return None,
+    })
+}
+
+fn assert_keeps_values(writer: Type, reader: Type) {
+    // A time and a plain number agree on the number. Two times must agree on the time.
+    let times = if writer.1.is_empty() || reader.1.is_empty() { Times::Plain } else { Times::Iso };
+    for data in VALUES.iter().filter_map(|value| writer.encode(value)) {
+        let Some(resolved) = promoted(writer, reader, &data) else { continue };
+        let meant = writer.decode(&data, times).unwrap();
+        let read =
+            reader.decode(&resolved, times).unwrap_or_else(|| panic!("{reader:?} cannot show {meant}"));
+        let is_same = match (writer, reader) {
+            (Type("string", _), Type("bytes", "")) => resolved == data,
+            (Type("float", _), _) => meant.parse::<f32>().map(f64::from) == read.parse() || meant == read,
+            _ => {
+                meant == read || Exact::parse(&meant).is_some_and(|meant| Some(meant) == Exact::parse(&read))
+            }
+        };
+        assert!(is_same, "{meant} of {writer:?} is read as {read} by {reader:?}");
+        assert!(reader.encode(&read).is_some(), "{reader:?} would round {meant} of {writer:?}");
+    }
+}
+
+/// The types of the field in a series of schemas. `None`: the schema lacks it.
+fn series() -> impl Strategy<Value = Vec<Option<Type>>> {
+    select(&FAMILIES[..])
+        .prop_flat_map(|family| prop::collection::vec(prop::option::weighted(0.8, select(family)), 6))
+}
+
+proptest! {
+    #![proptest_config(seeded(250))]
+
+    #[test]
+    fn no_accepted_version_changes_a_value(level in select(&LEVELS[..]), types in series()) {
+        let mut history = History::new(level);
+        for of in types {
+            let field = of.map(|of| format!(r#"{{"name":"v","type":["null",{}],"default":null}}"#, of.schema()));
+            history.offer(of, record("R", &field.unwrap_or_default()));
+        }
+        for (writer, reader) in history.pairs() {
+            if let Some((writer, reader)) = history.versions[writer].zip(history.versions[reader]) {
+                assert_keeps_values(writer, reader);
+            }
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! Checks what a new version changes for the writers that use the latest version of its subject.
+
+use super::{Registry, Rights};
+use crate::compare::Budget;
+use crate::parsed::Parsed;
+use thalweg_proto::ApiError;
+
+/// Whether a subject has the schemas of a topic's keys.
+pub(super) fn has_keys(subject: &str) -> bool {
+    subject.ends_with("-key")
+}
+
+impl Registry {
+    /// How a new version would move keys, or change the type of messages. `None` if it does neither.
+    pub(super) fn change_for_writers(
+        &self,
+        subject: &str,
+        new: &Parsed,
+        rights: &dyn Rights,
+    ) -> Result<Option<String>, ApiError> {
+        let Some(latest) = self.latest_schema(subject) else { return Ok(None) };
+        if has_keys(subject) {
+            let why = "a key contains the id of its schema, so with a new version each key moves to another partition, \
+                       and no longer replaces its earlier records; keep the schema of the keys, or use a new topic";
+            return Ok(Some(why.to_owned()));
+        }
+        // The subject of an imported file has no records.
+        let Some(now) = new.default_message(subject).filter(|_| !subject.ends_with(".proto")) else {
+            return Ok(None);
+        };
+        let before =
+            self.parse(latest, &mut Budget::default()).ok().and_then(|old| old.default_message(subject));
+        let Some(before) = before.filter(|before| *before != now) else { return Ok(None) };
+        // The message can be that of a referenced schema.
+        self.check_references(latest, rights)?;
+        Ok(Some(format!(
+            "writers that name no message would get {now} instead of {before}; keep {before} as the first message"
+        )))
+    }
+}
