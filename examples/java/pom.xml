@@ -90,6 +90,19 @@
               <goal>compile-custom</goal>
             </goals>
           </execution>
+          <execution>
+            <id>own-messages</id>
+            <goals>
+              <goal>compile</goal>
+            </goals>
+            <configuration>
+              <protoSourceRoot>${project.basedir}/src/main/proto</protoSourceRoot>
+              <includes combine.self="override">
+                <include>**/*.proto</include>
+              </includes>
+              <outputDirectory>${project.build.directory}/generated-sources/own-messages</outputDirectory>
+            </configuration>
+          </execution>
         </executions>
       </plugin>
       <plugin>

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Generates the stubs from proto/, compiles and runs an example: ./run.sh [HOST:PORT] [PROGRAM] [--NAME VALUE]...
-# PROGRAM is produce, consume, work or exactly_once. Each flag becomes a system property.
+# PROGRAM is produce, consume, work, use_schema or exactly_once. Each flag becomes a system property.
 # ./run.sh --build generates and compiles only. Needs JDK 25 and Maven 3.10, or newer.
 set -euo pipefail
 folder=$(cd "$(dirname "$0")" && pwd)
@@ -15,6 +15,7 @@ fi
 case ${1:-} in *:*) export THALWEG_BOOTSTRAP=$1 && shift ;; esac
 program=${1:-produce}
 [ "$program" != exactly_once ] || program=ExactlyOnce
+[ "$program" != use_schema ] || program=UseSchema
 shift || true
 properties=()
 while [ $# -gt 0 ]; do

@@ -44,8 +44,8 @@ pub struct PlainRequest {
 }
 
 impl PlainRequest {
-    /// Decodes all fields of a `ProduceRequest` but its records. `None` if the message is malformed, or does not have
-    /// exactly one set of plain records.
+    /// Decodes all fields of a `ProduceRequest` but its records. `None` if the message is malformed, does not have
+    /// exactly one set of plain records, or has an encoding.
     pub fn decode(mut message: Bytes) -> Option<PlainRequest> {
         let mut request = v1::ProduceRequest::default();
         let mut records = None;
@@ -63,7 +63,7 @@ impl PlainRequest {
                 _ => request.merge_field(number, wire_type, &mut message, context).ok()?,
             }
         }
-        if request.payload.is_some() {
+        if request.payload.is_some() || request.has_encoding() {
             return None;
         }
         // A slice would keep the whole message in memory.

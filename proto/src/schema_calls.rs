@@ -18,6 +18,21 @@ impl v1::Record {
     }
 }
 
+impl v1::ProduceRequest {
+    /// Whether the broker gives its keys or values the id of a schema.
+    pub fn has_encoding(&self) -> bool {
+        self.key_encoding.is_some() || self.value_encoding.is_some()
+    }
+}
+
+impl v1::EncodeValuesRequest {
+    /// Whether keys could move to other partitions without the writer's choice, if they get this version of the subject.
+    /// The registry guards the subjects `TOPIC-key` itself.
+    pub fn may_move_keys(&self, used_version: i32) -> bool {
+        self.version.is_none_or(|version| version < 0) && used_version > 1 && !self.subject.ends_with("-key")
+    }
+}
+
 impl v1::DecodedRecord {
     /// Why data that names a schema does not decode. `parts` says whether the key and the value count.
     pub fn problem_in(&self, parts: [bool; 2]) -> Option<String> {

@@ -4,6 +4,7 @@ mod commands;
 mod copies;
 mod faults;
 mod files;
+mod forms;
 mod import;
 mod json_files;
 mod records;

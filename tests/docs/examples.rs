@@ -13,7 +13,7 @@ fn the_guide_of_delays_has_the_text_of_its_examples() {
 #[test]
 fn the_guide_of_java_has_the_text_of_its_examples() {
     let guide = &REPOSITORY.entries["docs/guides/java.md"];
-    for name in ["Produce", "Consume", "Work", "ExactlyOnce", "Connect", "Shutdown"] {
+    for name in ["Produce", "Consume", "Work", "UseSchema", "ExactlyOnce", "Connect", "Shutdown"] {
         let example = &REPOSITORY.entries[format!("examples/java/src/main/java/{name}.java").as_str()];
         assert!(guide.contains(&format!("```java\n{example}```")), "{name}");
     }

@@ -632,6 +632,59 @@ func (IsolationLevel) EnumDescriptor() ([]byte, []int) {
 	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{4}
 }
 
+// The form of keys or values that have a schema.
+type DataForm int32
+
+const (
+	// As they are stored: the schema's id, and then the payload.
+	DataForm_DATA_FORM_UNSPECIFIED DataForm = 0
+	// Only the payload: the bytes that the library of Protobuf or Avro writes and parses, or the text for a JSON Schema.
+	DataForm_DATA_FORM_PAYLOAD DataForm = 1
+	// JSON in UTF-8, whatever the format of the schema is.
+	DataForm_DATA_FORM_JSON DataForm = 2
+)
+
+// Enum value maps for DataForm.
+var (
+	DataForm_name = map[int32]string{
+		0: "DATA_FORM_UNSPECIFIED",
+		1: "DATA_FORM_PAYLOAD",
+		2: "DATA_FORM_JSON",
+	}
+	DataForm_value = map[string]int32{
+		"DATA_FORM_UNSPECIFIED": 0,
+		"DATA_FORM_PAYLOAD":     1,
+		"DATA_FORM_JSON":        2,
+	}
+)
+
+func (x DataForm) Enum() *DataForm {
+	p := new(DataForm)
+	*p = x
+	return p
+}
+
+func (x DataForm) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (DataForm) Descriptor() protoreflect.EnumDescriptor {
+	return file_thalweg_v1_common_proto_enumTypes[5].Descriptor()
+}
+
+func (DataForm) Type() protoreflect.EnumType {
+	return &file_thalweg_v1_common_proto_enumTypes[5]
+}
+
+func (x DataForm) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use DataForm.Descriptor instead.
+func (DataForm) EnumDescriptor() ([]byte, []int) {
+	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{5}
+}
+
 // A failure that is a field of a response, not the status of the call.
 type Error struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1148,6 +1201,10 @@ type Record struct {
 	Offset int64 `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"`
 	// The meaning of timestamp_ms. Set on records that are read, ignored on records that are produced.
 	TimestampType TimestampType `protobuf:"varint,6,opt,name=timestamp_type,json=timestampType,proto3,enum=thalweg.v1.TimestampType" json:"timestamp_type,omitempty"`
+	// The schema of the key, if the read has a `decoding` for keys and the key is not null. Ignored in a write.
+	KeySchema *DataSchema `protobuf:"bytes,7,opt,name=key_schema,json=keySchema,proto3" json:"key_schema,omitempty"`
+	// The same for the value.
+	ValueSchema   *DataSchema `protobuf:"bytes,8,opt,name=value_schema,json=valueSchema,proto3" json:"value_schema,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1224,6 +1281,223 @@ func (x *Record) GetTimestampType() TimestampType {
 	return TimestampType_TIMESTAMP_TYPE_UNSPECIFIED
 }
 
+func (x *Record) GetKeySchema() *DataSchema {
+	if x != nil {
+		return x.KeySchema
+	}
+	return nil
+}
+
+func (x *Record) GetValueSchema() *DataSchema {
+	if x != nil {
+		return x.ValueSchema
+	}
+	return nil
+}
+
+// Lets the broker check the keys or the values of a write against a schema, and store them with its id. Null stays null.
+type Encoding struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The form in which they are sent. Required.
+	Form DataForm `protobuf:"varint,1,opt,name=form,proto3,enum=thalweg.v1.DataForm" json:"form,omitempty"`
+	// The subject of the schema. Empty: the topic's name with `-key` or `-value`.
+	Subject string `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
+	// The version's number. Absent: the latest one. Avro payloads need the version with which they were written.
+	Version *int32 `protobuf:"varint,3,opt,name=version,proto3,oneof" json:"version,omitempty"`
+	// For Protobuf: the name of the message, with or without its package. Payloads need it if the file has several
+	// messages. Empty: the message that the subject names, or else the first one of the file.
+	Message       string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Encoding) Reset() {
+	*x = Encoding{}
+	mi := &file_thalweg_v1_common_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Encoding) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Encoding) ProtoMessage() {}
+
+func (x *Encoding) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_common_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Encoding.ProtoReflect.Descriptor instead.
+func (*Encoding) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Encoding) GetForm() DataForm {
+	if x != nil {
+		return x.Form
+	}
+	return DataForm_DATA_FORM_UNSPECIFIED
+}
+
+func (x *Encoding) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *Encoding) GetVersion() int32 {
+	if x != nil && x.Version != nil {
+		return *x.Version
+	}
+	return 0
+}
+
+func (x *Encoding) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+// The form in which a read returns keys and values that name a schema. Needs plain records, and the right to read the
+// schemas. With JSON, the default sizes of responses are 256 KiB of stored records, because JSON is larger.
+type Decoding struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The form of the keys. Default: as they are stored.
+	Key DataForm `protobuf:"varint,1,opt,name=key,proto3,enum=thalweg.v1.DataForm" json:"key,omitempty"`
+	// The form of the values. Default: as they are stored.
+	Value DataForm `protobuf:"varint,2,opt,name=value,proto3,enum=thalweg.v1.DataForm" json:"value,omitempty"`
+	// Whether JSON has dates, times and timestamps as ISO 8601 text.
+	IsoTimes      bool `protobuf:"varint,3,opt,name=iso_times,json=isoTimes,proto3" json:"iso_times,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Decoding) Reset() {
+	*x = Decoding{}
+	mi := &file_thalweg_v1_common_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Decoding) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Decoding) ProtoMessage() {}
+
+func (x *Decoding) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_common_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Decoding.ProtoReflect.Descriptor instead.
+func (*Decoding) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *Decoding) GetKey() DataForm {
+	if x != nil {
+		return x.Key
+	}
+	return DataForm_DATA_FORM_UNSPECIFIED
+}
+
+func (x *Decoding) GetValue() DataForm {
+	if x != nil {
+		return x.Value
+	}
+	return DataForm_DATA_FORM_UNSPECIFIED
+}
+
+func (x *Decoding) GetIsoTimes() bool {
+	if x != nil {
+		return x.IsoTimes
+	}
+	return false
+}
+
+// The schema of a key or a value that a read has decoded.
+type DataSchema struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The schema's id, for SchemaService.GetSchema. 0: it is not known.
+	Id int32 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// For Protobuf: the full name of the message.
+	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	// Why the data does not decode. It is then returned as it is stored.
+	Problem       string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DataSchema) Reset() {
+	*x = DataSchema{}
+	mi := &file_thalweg_v1_common_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DataSchema) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DataSchema) ProtoMessage() {}
+
+func (x *DataSchema) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_common_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DataSchema.ProtoReflect.Descriptor instead.
+func (*DataSchema) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *DataSchema) GetId() int32 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *DataSchema) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *DataSchema) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
 // Plain records, in order.
 type RecordSet struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1237,7 +1511,7 @@ type RecordSet struct {
 
 func (x *RecordSet) Reset() {
 	*x = RecordSet{}
-	mi := &file_thalweg_v1_common_proto_msgTypes[8]
+	mi := &file_thalweg_v1_common_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1249,7 +1523,7 @@ func (x *RecordSet) String() string {
 func (*RecordSet) ProtoMessage() {}
 
 func (x *RecordSet) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_common_proto_msgTypes[8]
+	mi := &file_thalweg_v1_common_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1262,7 +1536,7 @@ func (x *RecordSet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordSet.ProtoReflect.Descriptor instead.
 func (*RecordSet) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{8}
+	return file_thalweg_v1_common_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RecordSet) GetRecords() []*Record {
@@ -1317,17 +1591,36 @@ const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01\x12\x17\n" +
 	"\araw_key\x18\x03 \x01(\fR\x06rawKeyB\b\n" +
-	"\x06_value\"\x8d\x02\n" +
+	"\x06_value\"\xff\x02\n" +
 	"\x06Record\x12\x15\n" +
 	"\x03key\x18\x01 \x01(\fH\x00R\x03key\x88\x01\x01\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\fH\x01R\x05value\x88\x01\x01\x12,\n" +
 	"\aheaders\x18\x03 \x03(\v2\x12.thalweg.v1.HeaderR\aheaders\x12&\n" +
 	"\ftimestamp_ms\x18\x04 \x01(\x03H\x02R\vtimestampMs\x88\x01\x01\x12\x16\n" +
 	"\x06offset\x18\x05 \x01(\x03R\x06offset\x12@\n" +
-	"\x0etimestamp_type\x18\x06 \x01(\x0e2\x19.thalweg.v1.TimestampTypeR\rtimestampTypeB\x06\n" +
+	"\x0etimestamp_type\x18\x06 \x01(\x0e2\x19.thalweg.v1.TimestampTypeR\rtimestampType\x125\n" +
+	"\n" +
+	"key_schema\x18\a \x01(\v2\x16.thalweg.v1.DataSchemaR\tkeySchema\x129\n" +
+	"\fvalue_schema\x18\b \x01(\v2\x16.thalweg.v1.DataSchemaR\vvalueSchemaB\x06\n" +
 	"\x04_keyB\b\n" +
 	"\x06_valueB\x0f\n" +
-	"\r_timestamp_ms\"9\n" +
+	"\r_timestamp_ms\"\x93\x01\n" +
+	"\bEncoding\x12(\n" +
+	"\x04form\x18\x01 \x01(\x0e2\x14.thalweg.v1.DataFormR\x04form\x12\x18\n" +
+	"\asubject\x18\x02 \x01(\tR\asubject\x12\x1d\n" +
+	"\aversion\x18\x03 \x01(\x05H\x00R\aversion\x88\x01\x01\x12\x18\n" +
+	"\amessage\x18\x04 \x01(\tR\amessageB\n" +
+	"\n" +
+	"\b_version\"{\n" +
+	"\bDecoding\x12&\n" +
+	"\x03key\x18\x01 \x01(\x0e2\x14.thalweg.v1.DataFormR\x03key\x12*\n" +
+	"\x05value\x18\x02 \x01(\x0e2\x14.thalweg.v1.DataFormR\x05value\x12\x1b\n" +
+	"\tiso_times\x18\x03 \x01(\bR\bisoTimes\"P\n" +
+	"\n" +
+	"DataSchema\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x05R\x02id\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\x12\x18\n" +
+	"\aproblem\x18\x03 \x01(\tR\aproblem\"9\n" +
 	"\tRecordSet\x12,\n" +
 	"\arecords\x18\x01 \x03(\v2\x12.thalweg.v1.RecordR\arecords*\xad\x14\n" +
 	"\tErrorCode\x12\x1a\n" +
@@ -1426,7 +1719,11 @@ const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\x0eIsolationLevel\x12\x1f\n" +
 	"\x1bISOLATION_LEVEL_UNSPECIFIED\x10\x00\x12$\n" +
 	" ISOLATION_LEVEL_READ_UNCOMMITTED\x10\x01\x12\"\n" +
-	"\x1eISOLATION_LEVEL_READ_COMMITTED\x10\x02BN\n" +
+	"\x1eISOLATION_LEVEL_READ_COMMITTED\x10\x02*P\n" +
+	"\bDataForm\x12\x19\n" +
+	"\x15DATA_FORM_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11DATA_FORM_PAYLOAD\x10\x01\x12\x12\n" +
+	"\x0eDATA_FORM_JSON\x10\x02BN\n" +
 	"\x0edev.thalweg.v1P\x01Z:github.com/thalweg-dev/thalweg/gen/go/thalweg/v1;thalwegv1b\x06proto3"
 
 var (
@@ -1441,39 +1738,48 @@ func file_thalweg_v1_common_proto_rawDescGZIP() []byte {
 	return file_thalweg_v1_common_proto_rawDescData
 }
 
-var file_thalweg_v1_common_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_thalweg_v1_common_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_thalweg_v1_common_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
+var file_thalweg_v1_common_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_thalweg_v1_common_proto_goTypes = []any{
 	(ErrorCode)(0),           // 0: thalweg.v1.ErrorCode
 	(Compression)(0),         // 1: thalweg.v1.Compression
 	(TimestampType)(0),       // 2: thalweg.v1.TimestampType
 	(Routing)(0),             // 3: thalweg.v1.Routing
 	(IsolationLevel)(0),      // 4: thalweg.v1.IsolationLevel
-	(*Error)(nil),            // 5: thalweg.v1.Error
-	(*FailedItems)(nil),      // 6: thalweg.v1.FailedItems
-	(*ItemFailure)(nil),      // 7: thalweg.v1.ItemFailure
-	(*NotLeader)(nil),        // 8: thalweg.v1.NotLeader
-	(*GroupCoordinator)(nil), // 9: thalweg.v1.GroupCoordinator
-	(*OffsetRange)(nil),      // 10: thalweg.v1.OffsetRange
-	(*Header)(nil),           // 11: thalweg.v1.Header
-	(*Record)(nil),           // 12: thalweg.v1.Record
-	(*RecordSet)(nil),        // 13: thalweg.v1.RecordSet
+	(DataForm)(0),            // 5: thalweg.v1.DataForm
+	(*Error)(nil),            // 6: thalweg.v1.Error
+	(*FailedItems)(nil),      // 7: thalweg.v1.FailedItems
+	(*ItemFailure)(nil),      // 8: thalweg.v1.ItemFailure
+	(*NotLeader)(nil),        // 9: thalweg.v1.NotLeader
+	(*GroupCoordinator)(nil), // 10: thalweg.v1.GroupCoordinator
+	(*OffsetRange)(nil),      // 11: thalweg.v1.OffsetRange
+	(*Header)(nil),           // 12: thalweg.v1.Header
+	(*Record)(nil),           // 13: thalweg.v1.Record
+	(*Encoding)(nil),         // 14: thalweg.v1.Encoding
+	(*Decoding)(nil),         // 15: thalweg.v1.Decoding
+	(*DataSchema)(nil),       // 16: thalweg.v1.DataSchema
+	(*RecordSet)(nil),        // 17: thalweg.v1.RecordSet
 }
 var file_thalweg_v1_common_proto_depIdxs = []int32{
 	0,  // 0: thalweg.v1.Error.code:type_name -> thalweg.v1.ErrorCode
-	8,  // 1: thalweg.v1.Error.not_leader:type_name -> thalweg.v1.NotLeader
-	10, // 2: thalweg.v1.Error.offset_range:type_name -> thalweg.v1.OffsetRange
-	9,  // 3: thalweg.v1.Error.coordinator:type_name -> thalweg.v1.GroupCoordinator
-	7,  // 4: thalweg.v1.FailedItems.failures:type_name -> thalweg.v1.ItemFailure
-	5,  // 5: thalweg.v1.ItemFailure.error:type_name -> thalweg.v1.Error
-	11, // 6: thalweg.v1.Record.headers:type_name -> thalweg.v1.Header
+	9,  // 1: thalweg.v1.Error.not_leader:type_name -> thalweg.v1.NotLeader
+	11, // 2: thalweg.v1.Error.offset_range:type_name -> thalweg.v1.OffsetRange
+	10, // 3: thalweg.v1.Error.coordinator:type_name -> thalweg.v1.GroupCoordinator
+	8,  // 4: thalweg.v1.FailedItems.failures:type_name -> thalweg.v1.ItemFailure
+	6,  // 5: thalweg.v1.ItemFailure.error:type_name -> thalweg.v1.Error
+	12, // 6: thalweg.v1.Record.headers:type_name -> thalweg.v1.Header
 	2,  // 7: thalweg.v1.Record.timestamp_type:type_name -> thalweg.v1.TimestampType
-	12, // 8: thalweg.v1.RecordSet.records:type_name -> thalweg.v1.Record
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	16, // 8: thalweg.v1.Record.key_schema:type_name -> thalweg.v1.DataSchema
+	16, // 9: thalweg.v1.Record.value_schema:type_name -> thalweg.v1.DataSchema
+	5,  // 10: thalweg.v1.Encoding.form:type_name -> thalweg.v1.DataForm
+	5,  // 11: thalweg.v1.Decoding.key:type_name -> thalweg.v1.DataForm
+	5,  // 12: thalweg.v1.Decoding.value:type_name -> thalweg.v1.DataForm
+	13, // 13: thalweg.v1.RecordSet.records:type_name -> thalweg.v1.Record
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_common_proto_init() }
@@ -1485,13 +1791,14 @@ func file_thalweg_v1_common_proto_init() {
 	file_thalweg_v1_common_proto_msgTypes[5].OneofWrappers = []any{}
 	file_thalweg_v1_common_proto_msgTypes[6].OneofWrappers = []any{}
 	file_thalweg_v1_common_proto_msgTypes[7].OneofWrappers = []any{}
+	file_thalweg_v1_common_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_common_proto_rawDesc), len(file_thalweg_v1_common_proto_rawDesc)),
-			NumEnums:      5,
-			NumMessages:   9,
+			NumEnums:      6,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

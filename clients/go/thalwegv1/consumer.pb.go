@@ -296,7 +296,9 @@ type FetchRequest struct {
 	// the filter cannot decide is returned. The skipped bytes count against the caller's quota. The call does not wait
 	// for a match: a partition can have a higher `next_offset` and no records. Needs plain records. At most 1,024 bytes.
 	// Empty: all records match.
-	Filter        string `protobuf:"bytes,10,opt,name=filter,proto3" json:"filter,omitempty"`
+	Filter string `protobuf:"bytes,10,opt,name=filter,proto3" json:"filter,omitempty"`
+	// The form of keys and values that name a schema. Default: as they are stored.
+	Decoding      *Decoding `protobuf:"bytes,11,opt,name=decoding,proto3" json:"decoding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -399,6 +401,13 @@ func (x *FetchRequest) GetFilter() string {
 		return x.Filter
 	}
 	return ""
+}
+
+func (x *FetchRequest) GetDecoding() *Decoding {
+	if x != nil {
+		return x.Decoding
+	}
+	return nil
 }
 
 // The position to read in one partition.
@@ -1441,7 +1450,9 @@ type TailRequest struct {
 	// A filter that names a field decodes them without this.
 	Decode bool `protobuf:"varint,12,opt,name=decode,proto3" json:"decode,omitempty"`
 	// With `decode`: the filter sees dates, times and timestamps as ISO 8601 text.
-	IsoTimes      bool `protobuf:"varint,13,opt,name=iso_times,json=isoTimes,proto3" json:"iso_times,omitempty"`
+	IsoTimes bool `protobuf:"varint,13,opt,name=iso_times,json=isoTimes,proto3" json:"iso_times,omitempty"`
+	// The form of keys and values that name a schema. Default: as they are stored.
+	Decoding      *Decoding `protobuf:"bytes,14,opt,name=decoding,proto3" json:"decoding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1565,6 +1576,13 @@ func (x *TailRequest) GetIsoTimes() bool {
 		return x.IsoTimes
 	}
 	return false
+}
+
+func (x *TailRequest) GetDecoding() *Decoding {
+	if x != nil {
+		return x.Decoding
+	}
+	return nil
 }
 
 // Where a reader is in a topic.
@@ -2563,7 +2581,7 @@ var File_thalweg_v1_consumer_proto protoreflect.FileDescriptor
 const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\n" +
 	"\x19thalweg/v1/consumer.proto\x12\n" +
-	"thalweg.v1\x1a\x17thalweg/v1/common.proto\x1a\x17thalweg/v1/schema.proto\"\xdf\x03\n" +
+	"thalweg.v1\x1a\x17thalweg/v1/common.proto\x1a\x17thalweg/v1/schema.proto\"\x91\x04\n" +
 	"\fFetchRequest\x12:\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x1a.thalweg.v1.FetchPartitionR\n" +
@@ -2577,7 +2595,8 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\x04rack\x18\b \x01(\tR\x04rack\x12,\n" +
 	"\x12with_redriven_jobs\x18\t \x01(\bR\x10withRedrivenJobs\x12\x16\n" +
 	"\x06filter\x18\n" +
-	" \x01(\tR\x06filterB\f\n" +
+	" \x01(\tR\x06filter\x120\n" +
+	"\bdecoding\x18\v \x01(\v2\x14.thalweg.v1.DecodingR\bdecodingB\f\n" +
 	"\n" +
 	"_min_bytesB\x0e\n" +
 	"\f_max_wait_msB\f\n" +
@@ -2667,7 +2686,7 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	"\n" +
 	"\b_records\"D\n" +
 	"\x13FetchStreamResponse\x12-\n" +
-	"\x04data\x18\x01 \x01(\v2\x19.thalweg.v1.PartitionDataR\x04data\"\xda\x03\n" +
+	"\x04data\x18\x01 \x01(\v2\x19.thalweg.v1.PartitionDataR\x04data\"\x8c\x04\n" +
 	"\vTailRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
 	"\n" +
@@ -2685,7 +2704,8 @@ const file_thalweg_v1_consumer_proto_rawDesc = "" +
 	" \x01(\bR\x0ereportPosition\x12\x16\n" +
 	"\x06filter\x18\v \x01(\tR\x06filter\x12\x16\n" +
 	"\x06decode\x18\f \x01(\bR\x06decode\x12\x1b\n" +
-	"\tiso_times\x18\r \x01(\bR\bisoTimes\"\xa6\x01\n" +
+	"\tiso_times\x18\r \x01(\bR\bisoTimes\x120\n" +
+	"\bdecoding\x18\x0e \x01(\v2\x14.thalweg.v1.DecodingR\bdecoding\"\xa6\x01\n" +
 	"\fTailPosition\x12?\n" +
 	"\aoffsets\x18\x01 \x03(\v2%.thalweg.v1.TailPosition.OffsetsEntryR\aoffsets\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\fR\atopicId\x1a:\n" +
@@ -2867,69 +2887,72 @@ var file_thalweg_v1_consumer_proto_goTypes = []any{
 	nil,                          // 30: thalweg.v1.TailPosition.OffsetsEntry
 	(IsolationLevel)(0),          // 31: thalweg.v1.IsolationLevel
 	(Routing)(0),                 // 32: thalweg.v1.Routing
-	(*Error)(nil),                // 33: thalweg.v1.Error
-	(*RecordSet)(nil),            // 34: thalweg.v1.RecordSet
-	(*Record)(nil),               // 35: thalweg.v1.Record
-	(*DecodedRecord)(nil),        // 36: thalweg.v1.DecodedRecord
+	(*Decoding)(nil),             // 33: thalweg.v1.Decoding
+	(*Error)(nil),                // 34: thalweg.v1.Error
+	(*RecordSet)(nil),            // 35: thalweg.v1.RecordSet
+	(*Record)(nil),               // 36: thalweg.v1.Record
+	(*DecodedRecord)(nil),        // 37: thalweg.v1.DecodedRecord
 }
 var file_thalweg_v1_consumer_proto_depIdxs = []int32{
 	5,  // 0: thalweg.v1.FetchRequest.partitions:type_name -> thalweg.v1.FetchPartition
 	31, // 1: thalweg.v1.FetchRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
 	0,  // 2: thalweg.v1.FetchRequest.format:type_name -> thalweg.v1.RecordFormat
 	32, // 3: thalweg.v1.FetchRequest.routing:type_name -> thalweg.v1.Routing
-	7,  // 4: thalweg.v1.FetchResponse.partitions:type_name -> thalweg.v1.PartitionData
-	33, // 5: thalweg.v1.PartitionData.error:type_name -> thalweg.v1.Error
-	34, // 6: thalweg.v1.PartitionData.records:type_name -> thalweg.v1.RecordSet
-	8,  // 7: thalweg.v1.PartitionData.skipped:type_name -> thalweg.v1.SkippedRecords
-	8,  // 8: thalweg.v1.PartitionData.lost:type_name -> thalweg.v1.SkippedRecords
-	10, // 9: thalweg.v1.FetchStreamRequest.start:type_name -> thalweg.v1.FetchStreamStart
-	11, // 10: thalweg.v1.FetchStreamRequest.assign:type_name -> thalweg.v1.FetchStreamAssign
-	13, // 11: thalweg.v1.FetchStreamRequest.unassign:type_name -> thalweg.v1.FetchStreamUnassign
-	15, // 12: thalweg.v1.FetchStreamRequest.credit:type_name -> thalweg.v1.FetchStreamCredit
-	0,  // 13: thalweg.v1.FetchStreamStart.format:type_name -> thalweg.v1.RecordFormat
-	31, // 14: thalweg.v1.FetchStreamStart.isolation_level:type_name -> thalweg.v1.IsolationLevel
-	32, // 15: thalweg.v1.FetchStreamStart.routing:type_name -> thalweg.v1.Routing
-	12, // 16: thalweg.v1.FetchStreamAssign.partitions:type_name -> thalweg.v1.FetchStreamPartition
-	14, // 17: thalweg.v1.FetchStreamUnassign.partitions:type_name -> thalweg.v1.UnassignedPartition
-	7,  // 18: thalweg.v1.FetchStreamResponse.data:type_name -> thalweg.v1.PartitionData
-	1,  // 19: thalweg.v1.TailRequest.start:type_name -> thalweg.v1.TailStart
-	31, // 20: thalweg.v1.TailRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
-	18, // 21: thalweg.v1.TailRequest.position:type_name -> thalweg.v1.TailPosition
-	30, // 22: thalweg.v1.TailPosition.offsets:type_name -> thalweg.v1.TailPosition.OffsetsEntry
-	35, // 23: thalweg.v1.TailResponse.records:type_name -> thalweg.v1.Record
-	8,  // 24: thalweg.v1.TailResponse.skipped:type_name -> thalweg.v1.SkippedRecords
-	18, // 25: thalweg.v1.TailResponse.position:type_name -> thalweg.v1.TailPosition
-	21, // 26: thalweg.v1.ListOffsetsRequest.partitions:type_name -> thalweg.v1.ListOffsetsPartition
-	31, // 27: thalweg.v1.ListOffsetsRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
-	32, // 28: thalweg.v1.ListOffsetsRequest.routing:type_name -> thalweg.v1.Routing
-	2,  // 29: thalweg.v1.ListOffsetsPartition.spec:type_name -> thalweg.v1.OffsetSpec
-	23, // 30: thalweg.v1.ListOffsetsResponse.results:type_name -> thalweg.v1.ListOffsetsResult
-	33, // 31: thalweg.v1.ListOffsetsResult.error:type_name -> thalweg.v1.Error
-	25, // 32: thalweg.v1.SearchRequest.ranges:type_name -> thalweg.v1.SearchRange
-	31, // 33: thalweg.v1.SearchRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
-	27, // 34: thalweg.v1.SearchResponse.results:type_name -> thalweg.v1.SearchResult
-	29, // 35: thalweg.v1.SearchResult.records:type_name -> thalweg.v1.FoundRecord
-	25, // 36: thalweg.v1.SearchResult.rest:type_name -> thalweg.v1.SearchRange
-	33, // 37: thalweg.v1.SearchResult.error:type_name -> thalweg.v1.Error
-	28, // 38: thalweg.v1.SearchResult.undecoded:type_name -> thalweg.v1.UndecodedRecord
-	35, // 39: thalweg.v1.FoundRecord.record:type_name -> thalweg.v1.Record
-	3,  // 40: thalweg.v1.FoundRecord.outcome:type_name -> thalweg.v1.RecordOutcome
-	36, // 41: thalweg.v1.FoundRecord.decoded:type_name -> thalweg.v1.DecodedRecord
-	4,  // 42: thalweg.v1.ConsumerService.Fetch:input_type -> thalweg.v1.FetchRequest
-	9,  // 43: thalweg.v1.ConsumerService.FetchStream:input_type -> thalweg.v1.FetchStreamRequest
-	17, // 44: thalweg.v1.ConsumerService.Tail:input_type -> thalweg.v1.TailRequest
-	20, // 45: thalweg.v1.ConsumerService.ListOffsets:input_type -> thalweg.v1.ListOffsetsRequest
-	24, // 46: thalweg.v1.ConsumerService.Search:input_type -> thalweg.v1.SearchRequest
-	6,  // 47: thalweg.v1.ConsumerService.Fetch:output_type -> thalweg.v1.FetchResponse
-	16, // 48: thalweg.v1.ConsumerService.FetchStream:output_type -> thalweg.v1.FetchStreamResponse
-	19, // 49: thalweg.v1.ConsumerService.Tail:output_type -> thalweg.v1.TailResponse
-	22, // 50: thalweg.v1.ConsumerService.ListOffsets:output_type -> thalweg.v1.ListOffsetsResponse
-	26, // 51: thalweg.v1.ConsumerService.Search:output_type -> thalweg.v1.SearchResponse
-	47, // [47:52] is the sub-list for method output_type
-	42, // [42:47] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	33, // 4: thalweg.v1.FetchRequest.decoding:type_name -> thalweg.v1.Decoding
+	7,  // 5: thalweg.v1.FetchResponse.partitions:type_name -> thalweg.v1.PartitionData
+	34, // 6: thalweg.v1.PartitionData.error:type_name -> thalweg.v1.Error
+	35, // 7: thalweg.v1.PartitionData.records:type_name -> thalweg.v1.RecordSet
+	8,  // 8: thalweg.v1.PartitionData.skipped:type_name -> thalweg.v1.SkippedRecords
+	8,  // 9: thalweg.v1.PartitionData.lost:type_name -> thalweg.v1.SkippedRecords
+	10, // 10: thalweg.v1.FetchStreamRequest.start:type_name -> thalweg.v1.FetchStreamStart
+	11, // 11: thalweg.v1.FetchStreamRequest.assign:type_name -> thalweg.v1.FetchStreamAssign
+	13, // 12: thalweg.v1.FetchStreamRequest.unassign:type_name -> thalweg.v1.FetchStreamUnassign
+	15, // 13: thalweg.v1.FetchStreamRequest.credit:type_name -> thalweg.v1.FetchStreamCredit
+	0,  // 14: thalweg.v1.FetchStreamStart.format:type_name -> thalweg.v1.RecordFormat
+	31, // 15: thalweg.v1.FetchStreamStart.isolation_level:type_name -> thalweg.v1.IsolationLevel
+	32, // 16: thalweg.v1.FetchStreamStart.routing:type_name -> thalweg.v1.Routing
+	12, // 17: thalweg.v1.FetchStreamAssign.partitions:type_name -> thalweg.v1.FetchStreamPartition
+	14, // 18: thalweg.v1.FetchStreamUnassign.partitions:type_name -> thalweg.v1.UnassignedPartition
+	7,  // 19: thalweg.v1.FetchStreamResponse.data:type_name -> thalweg.v1.PartitionData
+	1,  // 20: thalweg.v1.TailRequest.start:type_name -> thalweg.v1.TailStart
+	31, // 21: thalweg.v1.TailRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
+	18, // 22: thalweg.v1.TailRequest.position:type_name -> thalweg.v1.TailPosition
+	33, // 23: thalweg.v1.TailRequest.decoding:type_name -> thalweg.v1.Decoding
+	30, // 24: thalweg.v1.TailPosition.offsets:type_name -> thalweg.v1.TailPosition.OffsetsEntry
+	36, // 25: thalweg.v1.TailResponse.records:type_name -> thalweg.v1.Record
+	8,  // 26: thalweg.v1.TailResponse.skipped:type_name -> thalweg.v1.SkippedRecords
+	18, // 27: thalweg.v1.TailResponse.position:type_name -> thalweg.v1.TailPosition
+	21, // 28: thalweg.v1.ListOffsetsRequest.partitions:type_name -> thalweg.v1.ListOffsetsPartition
+	31, // 29: thalweg.v1.ListOffsetsRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
+	32, // 30: thalweg.v1.ListOffsetsRequest.routing:type_name -> thalweg.v1.Routing
+	2,  // 31: thalweg.v1.ListOffsetsPartition.spec:type_name -> thalweg.v1.OffsetSpec
+	23, // 32: thalweg.v1.ListOffsetsResponse.results:type_name -> thalweg.v1.ListOffsetsResult
+	34, // 33: thalweg.v1.ListOffsetsResult.error:type_name -> thalweg.v1.Error
+	25, // 34: thalweg.v1.SearchRequest.ranges:type_name -> thalweg.v1.SearchRange
+	31, // 35: thalweg.v1.SearchRequest.isolation_level:type_name -> thalweg.v1.IsolationLevel
+	27, // 36: thalweg.v1.SearchResponse.results:type_name -> thalweg.v1.SearchResult
+	29, // 37: thalweg.v1.SearchResult.records:type_name -> thalweg.v1.FoundRecord
+	25, // 38: thalweg.v1.SearchResult.rest:type_name -> thalweg.v1.SearchRange
+	34, // 39: thalweg.v1.SearchResult.error:type_name -> thalweg.v1.Error
+	28, // 40: thalweg.v1.SearchResult.undecoded:type_name -> thalweg.v1.UndecodedRecord
+	36, // 41: thalweg.v1.FoundRecord.record:type_name -> thalweg.v1.Record
+	3,  // 42: thalweg.v1.FoundRecord.outcome:type_name -> thalweg.v1.RecordOutcome
+	37, // 43: thalweg.v1.FoundRecord.decoded:type_name -> thalweg.v1.DecodedRecord
+	4,  // 44: thalweg.v1.ConsumerService.Fetch:input_type -> thalweg.v1.FetchRequest
+	9,  // 45: thalweg.v1.ConsumerService.FetchStream:input_type -> thalweg.v1.FetchStreamRequest
+	17, // 46: thalweg.v1.ConsumerService.Tail:input_type -> thalweg.v1.TailRequest
+	20, // 47: thalweg.v1.ConsumerService.ListOffsets:input_type -> thalweg.v1.ListOffsetsRequest
+	24, // 48: thalweg.v1.ConsumerService.Search:input_type -> thalweg.v1.SearchRequest
+	6,  // 49: thalweg.v1.ConsumerService.Fetch:output_type -> thalweg.v1.FetchResponse
+	16, // 50: thalweg.v1.ConsumerService.FetchStream:output_type -> thalweg.v1.FetchStreamResponse
+	19, // 51: thalweg.v1.ConsumerService.Tail:output_type -> thalweg.v1.TailResponse
+	22, // 52: thalweg.v1.ConsumerService.ListOffsets:output_type -> thalweg.v1.ListOffsetsResponse
+	26, // 53: thalweg.v1.ConsumerService.Search:output_type -> thalweg.v1.SearchResponse
+	49, // [49:54] is the sub-list for method output_type
+	44, // [44:49] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_consumer_proto_init() }

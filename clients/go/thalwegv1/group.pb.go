@@ -720,8 +720,11 @@ type SubscribeStart struct {
 	// The time that the member has to give back a revoked partition, in milliseconds. After this time the
 	// partition is taken from the member. Default: max_poll_interval_ms.
 	RevokeTimeoutMs *uint32 `protobuf:"varint,3,opt,name=revoke_timeout_ms,json=revokeTimeoutMs,proto3,oneof" json:"revoke_timeout_ms,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The form of keys and values that name a schema. Default: as they are stored. With it, credit must count records,
+	// and no bytes.
+	Decoding      *Decoding `protobuf:"bytes,4,opt,name=decoding,proto3" json:"decoding,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SubscribeStart) Reset() {
@@ -773,6 +776,13 @@ func (x *SubscribeStart) GetRevokeTimeoutMs() uint32 {
 		return *x.RevokeTimeoutMs
 	}
 	return 0
+}
+
+func (x *SubscribeStart) GetDecoding() *Decoding {
+	if x != nil {
+		return x.Decoding
+	}
+	return nil
 }
 
 // Offsets to commit.
@@ -1888,7 +1898,9 @@ type PollRequest struct {
 	Paused []*TopicPartitions `protobuf:"bytes,9,rep,name=paused,proto3" json:"paused,omitempty"`
 	// The new subscription; absent: no change. This poll or a later one returns the resulting changes in
 	// `revoking` and `assigned`. Sending the same subscription again has no effect.
-	Subscription  *GroupSubscription `protobuf:"bytes,10,opt,name=subscription,proto3" json:"subscription,omitempty"`
+	Subscription *GroupSubscription `protobuf:"bytes,10,opt,name=subscription,proto3" json:"subscription,omitempty"`
+	// The form of keys and values that name a schema. Default: as they are stored.
+	Decoding      *Decoding `protobuf:"bytes,11,opt,name=decoding,proto3" json:"decoding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1989,6 +2001,13 @@ func (x *PollRequest) GetPaused() []*TopicPartitions {
 func (x *PollRequest) GetSubscription() *GroupSubscription {
 	if x != nil {
 		return x.Subscription
+	}
+	return nil
+}
+
+func (x *PollRequest) GetDecoding() *Decoding {
+	if x != nil {
+		return x.Decoding
 	}
 	return nil
 }
@@ -4733,11 +4752,12 @@ const file_thalweg_v1_group_proto_rawDesc = "" +
 	"dealt_with\x18\n" +
 	" \x01(\x04H\x01R\tdealtWith\x88\x01\x01B\t\n" +
 	"\acommandB\r\n" +
-	"\v_dealt_with\"\xcd\x01\n" +
+	"\v_dealt_with\"\xff\x01\n" +
 	"\x0eSubscribeStart\x123\n" +
 	"\aoptions\x18\x01 \x01(\v2\x19.thalweg.v1.MemberOptionsR\aoptions\x12+\n" +
 	"\x0fmax_chunk_bytes\x18\x02 \x01(\rH\x00R\rmaxChunkBytes\x88\x01\x01\x12/\n" +
-	"\x11revoke_timeout_ms\x18\x03 \x01(\rH\x01R\x0frevokeTimeoutMs\x88\x01\x01B\x12\n" +
+	"\x11revoke_timeout_ms\x18\x03 \x01(\rH\x01R\x0frevokeTimeoutMs\x88\x01\x01\x120\n" +
+	"\bdecoding\x18\x04 \x01(\v2\x14.thalweg.v1.DecodingR\bdecodingB\x12\n" +
 	"\x10_max_chunk_bytesB\x14\n" +
 	"\x12_revoke_timeout_ms\"\x9d\x01\n" +
 	"\x0fSubscribeCommit\x12\x1b\n" +
@@ -4812,7 +4832,7 @@ const file_thalweg_v1_group_proto_rawDesc = "" +
 	"\fJoinResponse\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12!\n" +
 	"\fmember_epoch\x18\x02 \x01(\x05R\vmemberEpoch\x12\x16\n" +
-	"\x06cursor\x18\x03 \x01(\fR\x06cursor\"\xd3\x03\n" +
+	"\x06cursor\x18\x03 \x01(\fR\x06cursor\"\x85\x04\n" +
 	"\vPollRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12\x1b\n" +
 	"\tmember_id\x18\x02 \x01(\tR\bmemberId\x12\x16\n" +
@@ -4825,7 +4845,8 @@ const file_thalweg_v1_group_proto_rawDesc = "" +
 	"\x04seek\x18\b \x03(\v2\x1d.thalweg.v1.PartitionPositionR\x04seek\x123\n" +
 	"\x06paused\x18\t \x03(\v2\x1b.thalweg.v1.TopicPartitionsR\x06paused\x12A\n" +
 	"\fsubscription\x18\n" +
-	" \x01(\v2\x1d.thalweg.v1.GroupSubscriptionR\fsubscriptionB\x0e\n" +
+	" \x01(\v2\x1d.thalweg.v1.GroupSubscriptionR\fsubscription\x120\n" +
+	"\bdecoding\x18\v \x01(\v2\x14.thalweg.v1.DecodingR\bdecodingB\x0e\n" +
 	"\f_max_recordsB\f\n" +
 	"\n" +
 	"_min_bytesB\x0e\n" +
@@ -5173,10 +5194,11 @@ var file_thalweg_v1_group_proto_goTypes = []any{
 	(RecordFormat)(0),              // 60: thalweg.v1.RecordFormat
 	(IsolationLevel)(0),            // 61: thalweg.v1.IsolationLevel
 	(*FetchStreamCredit)(nil),      // 62: thalweg.v1.FetchStreamCredit
-	(*PartitionData)(nil),          // 63: thalweg.v1.PartitionData
-	(*Error)(nil),                  // 64: thalweg.v1.Error
-	(*SkippedRecords)(nil),         // 65: thalweg.v1.SkippedRecords
-	(*ListOffsetsPartition)(nil),   // 66: thalweg.v1.ListOffsetsPartition
+	(*Decoding)(nil),               // 63: thalweg.v1.Decoding
+	(*PartitionData)(nil),          // 64: thalweg.v1.PartitionData
+	(*Error)(nil),                  // 65: thalweg.v1.Error
+	(*SkippedRecords)(nil),         // 66: thalweg.v1.SkippedRecords
+	(*ListOffsetsPartition)(nil),   // 67: thalweg.v1.ListOffsetsPartition
 }
 var file_thalweg_v1_group_proto_depIdxs = []int32{
 	3,  // 0: thalweg.v1.MemberOptions.subscription:type_name -> thalweg.v1.GroupSubscription
@@ -5193,99 +5215,101 @@ var file_thalweg_v1_group_proto_depIdxs = []int32{
 	3,  // 11: thalweg.v1.SubscribeRequest.subscription:type_name -> thalweg.v1.GroupSubscription
 	14, // 12: thalweg.v1.SubscribeRequest.alive:type_name -> thalweg.v1.SubscribeAlive
 	4,  // 13: thalweg.v1.SubscribeStart.options:type_name -> thalweg.v1.MemberOptions
-	32, // 14: thalweg.v1.SubscribeCommit.offsets:type_name -> thalweg.v1.OffsetToCommit
-	11, // 15: thalweg.v1.SubscribeSeek.positions:type_name -> thalweg.v1.PartitionPosition
-	5,  // 16: thalweg.v1.SubscribePause.partitions:type_name -> thalweg.v1.TopicPartitions
-	5,  // 17: thalweg.v1.SubscribeResume.partitions:type_name -> thalweg.v1.TopicPartitions
-	16, // 18: thalweg.v1.SubscribeResponse.joined:type_name -> thalweg.v1.SubscribeJoined
-	17, // 19: thalweg.v1.SubscribeResponse.assigned:type_name -> thalweg.v1.SubscribeAssigned
-	19, // 20: thalweg.v1.SubscribeResponse.revoke:type_name -> thalweg.v1.SubscribeRevoke
-	20, // 21: thalweg.v1.SubscribeResponse.lost:type_name -> thalweg.v1.SubscribeLost
-	63, // 22: thalweg.v1.SubscribeResponse.records:type_name -> thalweg.v1.PartitionData
-	21, // 23: thalweg.v1.SubscribeResponse.committed:type_name -> thalweg.v1.SubscribeCommitted
-	22, // 24: thalweg.v1.SubscribeResponse.heartbeat:type_name -> thalweg.v1.SubscribeHeartbeat
-	18, // 25: thalweg.v1.SubscribeAssigned.partitions:type_name -> thalweg.v1.AssignedPartition
-	5,  // 26: thalweg.v1.SubscribeRevoke.partitions:type_name -> thalweg.v1.TopicPartitions
-	5,  // 27: thalweg.v1.SubscribeLost.partitions:type_name -> thalweg.v1.TopicPartitions
-	64, // 28: thalweg.v1.SubscribeLost.error:type_name -> thalweg.v1.Error
-	35, // 29: thalweg.v1.SubscribeCommitted.failures:type_name -> thalweg.v1.CommitResult
-	64, // 30: thalweg.v1.SubscribeCommitted.error:type_name -> thalweg.v1.Error
-	65, // 31: thalweg.v1.SubscribeHeartbeat.skipped:type_name -> thalweg.v1.SkippedRecords
-	4,  // 32: thalweg.v1.JoinRequest.options:type_name -> thalweg.v1.MemberOptions
-	11, // 33: thalweg.v1.PollRequest.seek:type_name -> thalweg.v1.PartitionPosition
-	5,  // 34: thalweg.v1.PollRequest.paused:type_name -> thalweg.v1.TopicPartitions
-	3,  // 35: thalweg.v1.PollRequest.subscription:type_name -> thalweg.v1.GroupSubscription
-	63, // 36: thalweg.v1.PollResponse.partitions:type_name -> thalweg.v1.PartitionData
-	5,  // 37: thalweg.v1.PollResponse.assigned:type_name -> thalweg.v1.TopicPartitions
-	5,  // 38: thalweg.v1.PollResponse.revoking:type_name -> thalweg.v1.TopicPartitions
-	5,  // 39: thalweg.v1.PollResponse.lost:type_name -> thalweg.v1.TopicPartitions
-	65, // 40: thalweg.v1.PollResponse.skipped:type_name -> thalweg.v1.SkippedRecords
-	3,  // 41: thalweg.v1.HeartbeatRequest.subscription:type_name -> thalweg.v1.GroupSubscription
-	28, // 42: thalweg.v1.HeartbeatRequest.has:type_name -> thalweg.v1.AssignedPartitions
-	5,  // 43: thalweg.v1.AssignedPartitions.topics:type_name -> thalweg.v1.TopicPartitions
-	28, // 44: thalweg.v1.HeartbeatResponse.assignment:type_name -> thalweg.v1.AssignedPartitions
-	32, // 45: thalweg.v1.CommitOffsetsRequest.offsets:type_name -> thalweg.v1.OffsetToCommit
-	35, // 46: thalweg.v1.CommitOffsetsResponse.results:type_name -> thalweg.v1.CommitResult
-	64, // 47: thalweg.v1.CommitResult.error:type_name -> thalweg.v1.Error
-	5,  // 48: thalweg.v1.FetchOffsetsRequest.topics:type_name -> thalweg.v1.TopicPartitions
-	38, // 49: thalweg.v1.FetchOffsetsResponse.offsets:type_name -> thalweg.v1.CommittedOffset
-	1,  // 50: thalweg.v1.ListGroupsRequest.states:type_name -> thalweg.v1.GroupState
-	2,  // 51: thalweg.v1.ListGroupsRequest.kinds:type_name -> thalweg.v1.GroupKind
-	41, // 52: thalweg.v1.ListGroupsResponse.groups:type_name -> thalweg.v1.ListedGroup
-	1,  // 53: thalweg.v1.ListedGroup.state:type_name -> thalweg.v1.GroupState
-	2,  // 54: thalweg.v1.ListedGroup.kind:type_name -> thalweg.v1.GroupKind
-	44, // 55: thalweg.v1.DescribeGroupsResponse.groups:type_name -> thalweg.v1.GroupResult
-	45, // 56: thalweg.v1.GroupResult.group:type_name -> thalweg.v1.GroupDescription
-	64, // 57: thalweg.v1.GroupResult.error:type_name -> thalweg.v1.Error
-	1,  // 58: thalweg.v1.GroupDescription.state:type_name -> thalweg.v1.GroupState
-	47, // 59: thalweg.v1.GroupDescription.members:type_name -> thalweg.v1.GroupMember
-	48, // 60: thalweg.v1.GroupDescription.partitions:type_name -> thalweg.v1.GroupPartition
-	46, // 61: thalweg.v1.GroupDescription.uncommitted:type_name -> thalweg.v1.UncommittedPartitions
-	3,  // 62: thalweg.v1.GroupMember.subscription:type_name -> thalweg.v1.GroupSubscription
-	5,  // 63: thalweg.v1.GroupMember.assigned:type_name -> thalweg.v1.TopicPartitions
-	5,  // 64: thalweg.v1.GroupMember.target:type_name -> thalweg.v1.TopicPartitions
-	44, // 65: thalweg.v1.DeleteGroupsResponse.results:type_name -> thalweg.v1.GroupResult
-	5,  // 66: thalweg.v1.DeleteOffsetsRequest.topics:type_name -> thalweg.v1.TopicPartitions
-	35, // 67: thalweg.v1.DeleteOffsetsResponse.results:type_name -> thalweg.v1.CommitResult
-	5,  // 68: thalweg.v1.ResetOffsetsRequest.topics:type_name -> thalweg.v1.TopicPartitions
-	66, // 69: thalweg.v1.ResetOffsetsRequest.position:type_name -> thalweg.v1.ListOffsetsPartition
-	54, // 70: thalweg.v1.ResetOffsetsRequest.offsets:type_name -> thalweg.v1.NewOffsets
-	2,  // 71: thalweg.v1.ResetOffsetsRequest.kind:type_name -> thalweg.v1.GroupKind
-	55, // 72: thalweg.v1.NewOffsets.offsets:type_name -> thalweg.v1.NewOffset
-	57, // 73: thalweg.v1.ResetOffsetsResponse.results:type_name -> thalweg.v1.ResetResult
-	64, // 74: thalweg.v1.ResetResult.error:type_name -> thalweg.v1.Error
-	38, // 75: thalweg.v1.ConfigureGroupResponse.offsets:type_name -> thalweg.v1.CommittedOffset
-	6,  // 76: thalweg.v1.GroupService.Subscribe:input_type -> thalweg.v1.SubscribeRequest
-	23, // 77: thalweg.v1.GroupService.Join:input_type -> thalweg.v1.JoinRequest
-	25, // 78: thalweg.v1.GroupService.Poll:input_type -> thalweg.v1.PollRequest
-	27, // 79: thalweg.v1.GroupService.Heartbeat:input_type -> thalweg.v1.HeartbeatRequest
-	30, // 80: thalweg.v1.GroupService.Leave:input_type -> thalweg.v1.LeaveRequest
-	33, // 81: thalweg.v1.GroupService.CommitOffsets:input_type -> thalweg.v1.CommitOffsetsRequest
-	36, // 82: thalweg.v1.GroupService.FetchOffsets:input_type -> thalweg.v1.FetchOffsetsRequest
-	39, // 83: thalweg.v1.GroupService.ListGroups:input_type -> thalweg.v1.ListGroupsRequest
-	42, // 84: thalweg.v1.GroupService.DescribeGroups:input_type -> thalweg.v1.DescribeGroupsRequest
-	49, // 85: thalweg.v1.GroupService.DeleteGroups:input_type -> thalweg.v1.DeleteGroupsRequest
-	51, // 86: thalweg.v1.GroupService.DeleteOffsets:input_type -> thalweg.v1.DeleteOffsetsRequest
-	53, // 87: thalweg.v1.GroupService.ResetOffsets:input_type -> thalweg.v1.ResetOffsetsRequest
-	58, // 88: thalweg.v1.GroupService.ConfigureGroup:input_type -> thalweg.v1.ConfigureGroupRequest
-	15, // 89: thalweg.v1.GroupService.Subscribe:output_type -> thalweg.v1.SubscribeResponse
-	24, // 90: thalweg.v1.GroupService.Join:output_type -> thalweg.v1.JoinResponse
-	26, // 91: thalweg.v1.GroupService.Poll:output_type -> thalweg.v1.PollResponse
-	29, // 92: thalweg.v1.GroupService.Heartbeat:output_type -> thalweg.v1.HeartbeatResponse
-	31, // 93: thalweg.v1.GroupService.Leave:output_type -> thalweg.v1.LeaveResponse
-	34, // 94: thalweg.v1.GroupService.CommitOffsets:output_type -> thalweg.v1.CommitOffsetsResponse
-	37, // 95: thalweg.v1.GroupService.FetchOffsets:output_type -> thalweg.v1.FetchOffsetsResponse
-	40, // 96: thalweg.v1.GroupService.ListGroups:output_type -> thalweg.v1.ListGroupsResponse
-	43, // 97: thalweg.v1.GroupService.DescribeGroups:output_type -> thalweg.v1.DescribeGroupsResponse
-	50, // 98: thalweg.v1.GroupService.DeleteGroups:output_type -> thalweg.v1.DeleteGroupsResponse
-	52, // 99: thalweg.v1.GroupService.DeleteOffsets:output_type -> thalweg.v1.DeleteOffsetsResponse
-	56, // 100: thalweg.v1.GroupService.ResetOffsets:output_type -> thalweg.v1.ResetOffsetsResponse
-	59, // 101: thalweg.v1.GroupService.ConfigureGroup:output_type -> thalweg.v1.ConfigureGroupResponse
-	89, // [89:102] is the sub-list for method output_type
-	76, // [76:89] is the sub-list for method input_type
-	76, // [76:76] is the sub-list for extension type_name
-	76, // [76:76] is the sub-list for extension extendee
-	0,  // [0:76] is the sub-list for field type_name
+	63, // 14: thalweg.v1.SubscribeStart.decoding:type_name -> thalweg.v1.Decoding
+	32, // 15: thalweg.v1.SubscribeCommit.offsets:type_name -> thalweg.v1.OffsetToCommit
+	11, // 16: thalweg.v1.SubscribeSeek.positions:type_name -> thalweg.v1.PartitionPosition
+	5,  // 17: thalweg.v1.SubscribePause.partitions:type_name -> thalweg.v1.TopicPartitions
+	5,  // 18: thalweg.v1.SubscribeResume.partitions:type_name -> thalweg.v1.TopicPartitions
+	16, // 19: thalweg.v1.SubscribeResponse.joined:type_name -> thalweg.v1.SubscribeJoined
+	17, // 20: thalweg.v1.SubscribeResponse.assigned:type_name -> thalweg.v1.SubscribeAssigned
+	19, // 21: thalweg.v1.SubscribeResponse.revoke:type_name -> thalweg.v1.SubscribeRevoke
+	20, // 22: thalweg.v1.SubscribeResponse.lost:type_name -> thalweg.v1.SubscribeLost
+	64, // 23: thalweg.v1.SubscribeResponse.records:type_name -> thalweg.v1.PartitionData
+	21, // 24: thalweg.v1.SubscribeResponse.committed:type_name -> thalweg.v1.SubscribeCommitted
+	22, // 25: thalweg.v1.SubscribeResponse.heartbeat:type_name -> thalweg.v1.SubscribeHeartbeat
+	18, // 26: thalweg.v1.SubscribeAssigned.partitions:type_name -> thalweg.v1.AssignedPartition
+	5,  // 27: thalweg.v1.SubscribeRevoke.partitions:type_name -> thalweg.v1.TopicPartitions
+	5,  // 28: thalweg.v1.SubscribeLost.partitions:type_name -> thalweg.v1.TopicPartitions
+	65, // 29: thalweg.v1.SubscribeLost.error:type_name -> thalweg.v1.Error
+	35, // 30: thalweg.v1.SubscribeCommitted.failures:type_name -> thalweg.v1.CommitResult
+	65, // 31: thalweg.v1.SubscribeCommitted.error:type_name -> thalweg.v1.Error
+	66, // 32: thalweg.v1.SubscribeHeartbeat.skipped:type_name -> thalweg.v1.SkippedRecords
+	4,  // 33: thalweg.v1.JoinRequest.options:type_name -> thalweg.v1.MemberOptions
+	11, // 34: thalweg.v1.PollRequest.seek:type_name -> thalweg.v1.PartitionPosition
+	5,  // 35: thalweg.v1.PollRequest.paused:type_name -> thalweg.v1.TopicPartitions
+	3,  // 36: thalweg.v1.PollRequest.subscription:type_name -> thalweg.v1.GroupSubscription
+	63, // 37: thalweg.v1.PollRequest.decoding:type_name -> thalweg.v1.Decoding
+	64, // 38: thalweg.v1.PollResponse.partitions:type_name -> thalweg.v1.PartitionData
+	5,  // 39: thalweg.v1.PollResponse.assigned:type_name -> thalweg.v1.TopicPartitions
+	5,  // 40: thalweg.v1.PollResponse.revoking:type_name -> thalweg.v1.TopicPartitions
+	5,  // 41: thalweg.v1.PollResponse.lost:type_name -> thalweg.v1.TopicPartitions
+	66, // 42: thalweg.v1.PollResponse.skipped:type_name -> thalweg.v1.SkippedRecords
+	3,  // 43: thalweg.v1.HeartbeatRequest.subscription:type_name -> thalweg.v1.GroupSubscription
+	28, // 44: thalweg.v1.HeartbeatRequest.has:type_name -> thalweg.v1.AssignedPartitions
+	5,  // 45: thalweg.v1.AssignedPartitions.topics:type_name -> thalweg.v1.TopicPartitions
+	28, // 46: thalweg.v1.HeartbeatResponse.assignment:type_name -> thalweg.v1.AssignedPartitions
+	32, // 47: thalweg.v1.CommitOffsetsRequest.offsets:type_name -> thalweg.v1.OffsetToCommit
+	35, // 48: thalweg.v1.CommitOffsetsResponse.results:type_name -> thalweg.v1.CommitResult
+	65, // 49: thalweg.v1.CommitResult.error:type_name -> thalweg.v1.Error
+	5,  // 50: thalweg.v1.FetchOffsetsRequest.topics:type_name -> thalweg.v1.TopicPartitions
+	38, // 51: thalweg.v1.FetchOffsetsResponse.offsets:type_name -> thalweg.v1.CommittedOffset
+	1,  // 52: thalweg.v1.ListGroupsRequest.states:type_name -> thalweg.v1.GroupState
+	2,  // 53: thalweg.v1.ListGroupsRequest.kinds:type_name -> thalweg.v1.GroupKind
+	41, // 54: thalweg.v1.ListGroupsResponse.groups:type_name -> thalweg.v1.ListedGroup
+	1,  // 55: thalweg.v1.ListedGroup.state:type_name -> thalweg.v1.GroupState
+	2,  // 56: thalweg.v1.ListedGroup.kind:type_name -> thalweg.v1.GroupKind
+	44, // 57: thalweg.v1.DescribeGroupsResponse.groups:type_name -> thalweg.v1.GroupResult
+	45, // 58: thalweg.v1.GroupResult.group:type_name -> thalweg.v1.GroupDescription
+	65, // 59: thalweg.v1.GroupResult.error:type_name -> thalweg.v1.Error
+	1,  // 60: thalweg.v1.GroupDescription.state:type_name -> thalweg.v1.GroupState
+	47, // 61: thalweg.v1.GroupDescription.members:type_name -> thalweg.v1.GroupMember
+	48, // 62: thalweg.v1.GroupDescription.partitions:type_name -> thalweg.v1.GroupPartition
+	46, // 63: thalweg.v1.GroupDescription.uncommitted:type_name -> thalweg.v1.UncommittedPartitions
+	3,  // 64: thalweg.v1.GroupMember.subscription:type_name -> thalweg.v1.GroupSubscription
+	5,  // 65: thalweg.v1.GroupMember.assigned:type_name -> thalweg.v1.TopicPartitions
+	5,  // 66: thalweg.v1.GroupMember.target:type_name -> thalweg.v1.TopicPartitions
+	44, // 67: thalweg.v1.DeleteGroupsResponse.results:type_name -> thalweg.v1.GroupResult
+	5,  // 68: thalweg.v1.DeleteOffsetsRequest.topics:type_name -> thalweg.v1.TopicPartitions
+	35, // 69: thalweg.v1.DeleteOffsetsResponse.results:type_name -> thalweg.v1.CommitResult
+	5,  // 70: thalweg.v1.ResetOffsetsRequest.topics:type_name -> thalweg.v1.TopicPartitions
+	67, // 71: thalweg.v1.ResetOffsetsRequest.position:type_name -> thalweg.v1.ListOffsetsPartition
+	54, // 72: thalweg.v1.ResetOffsetsRequest.offsets:type_name -> thalweg.v1.NewOffsets
+	2,  // 73: thalweg.v1.ResetOffsetsRequest.kind:type_name -> thalweg.v1.GroupKind
+	55, // 74: thalweg.v1.NewOffsets.offsets:type_name -> thalweg.v1.NewOffset
+	57, // 75: thalweg.v1.ResetOffsetsResponse.results:type_name -> thalweg.v1.ResetResult
+	65, // 76: thalweg.v1.ResetResult.error:type_name -> thalweg.v1.Error
+	38, // 77: thalweg.v1.ConfigureGroupResponse.offsets:type_name -> thalweg.v1.CommittedOffset
+	6,  // 78: thalweg.v1.GroupService.Subscribe:input_type -> thalweg.v1.SubscribeRequest
+	23, // 79: thalweg.v1.GroupService.Join:input_type -> thalweg.v1.JoinRequest
+	25, // 80: thalweg.v1.GroupService.Poll:input_type -> thalweg.v1.PollRequest
+	27, // 81: thalweg.v1.GroupService.Heartbeat:input_type -> thalweg.v1.HeartbeatRequest
+	30, // 82: thalweg.v1.GroupService.Leave:input_type -> thalweg.v1.LeaveRequest
+	33, // 83: thalweg.v1.GroupService.CommitOffsets:input_type -> thalweg.v1.CommitOffsetsRequest
+	36, // 84: thalweg.v1.GroupService.FetchOffsets:input_type -> thalweg.v1.FetchOffsetsRequest
+	39, // 85: thalweg.v1.GroupService.ListGroups:input_type -> thalweg.v1.ListGroupsRequest
+	42, // 86: thalweg.v1.GroupService.DescribeGroups:input_type -> thalweg.v1.DescribeGroupsRequest
+	49, // 87: thalweg.v1.GroupService.DeleteGroups:input_type -> thalweg.v1.DeleteGroupsRequest
+	51, // 88: thalweg.v1.GroupService.DeleteOffsets:input_type -> thalweg.v1.DeleteOffsetsRequest
+	53, // 89: thalweg.v1.GroupService.ResetOffsets:input_type -> thalweg.v1.ResetOffsetsRequest
+	58, // 90: thalweg.v1.GroupService.ConfigureGroup:input_type -> thalweg.v1.ConfigureGroupRequest
+	15, // 91: thalweg.v1.GroupService.Subscribe:output_type -> thalweg.v1.SubscribeResponse
+	24, // 92: thalweg.v1.GroupService.Join:output_type -> thalweg.v1.JoinResponse
+	26, // 93: thalweg.v1.GroupService.Poll:output_type -> thalweg.v1.PollResponse
+	29, // 94: thalweg.v1.GroupService.Heartbeat:output_type -> thalweg.v1.HeartbeatResponse
+	31, // 95: thalweg.v1.GroupService.Leave:output_type -> thalweg.v1.LeaveResponse
+	34, // 96: thalweg.v1.GroupService.CommitOffsets:output_type -> thalweg.v1.CommitOffsetsResponse
+	37, // 97: thalweg.v1.GroupService.FetchOffsets:output_type -> thalweg.v1.FetchOffsetsResponse
+	40, // 98: thalweg.v1.GroupService.ListGroups:output_type -> thalweg.v1.ListGroupsResponse
+	43, // 99: thalweg.v1.GroupService.DescribeGroups:output_type -> thalweg.v1.DescribeGroupsResponse
+	50, // 100: thalweg.v1.GroupService.DeleteGroups:output_type -> thalweg.v1.DeleteGroupsResponse
+	52, // 101: thalweg.v1.GroupService.DeleteOffsets:output_type -> thalweg.v1.DeleteOffsetsResponse
+	56, // 102: thalweg.v1.GroupService.ResetOffsets:output_type -> thalweg.v1.ResetOffsetsResponse
+	59, // 103: thalweg.v1.GroupService.ConfigureGroup:output_type -> thalweg.v1.ConfigureGroupResponse
+	91, // [91:104] is the sub-list for method output_type
+	78, // [78:91] is the sub-list for method input_type
+	78, // [78:78] is the sub-list for extension type_name
+	78, // [78:78] is the sub-list for extension extendee
+	0,  // [0:78] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_group_proto_init() }

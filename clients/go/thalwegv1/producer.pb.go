@@ -134,8 +134,14 @@ type ProduceRequest struct {
 	// Allows the broker to leave `positions` of the answer empty if they follow from its only result: the record with
 	// the index i then has the offset base_offset + i. This saves time on both sides. Use `positions` if there are any.
 	PositionsOptional bool `protobuf:"varint,16,opt,name=positions_optional,json=positionsOptional,proto3" json:"positions_optional,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The schema and the form of the keys. Needs plain records. Absent: they are stored as they are sent. If a key does
+	// not fit, nothing is written, and a ProduceStream ends.
+	// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_RECORD.
+	KeyEncoding *Encoding `protobuf:"bytes,17,opt,name=key_encoding,json=keyEncoding,proto3" json:"key_encoding,omitempty"`
+	// The same for the values.
+	ValueEncoding *Encoding `protobuf:"bytes,18,opt,name=value_encoding,json=valueEncoding,proto3" json:"value_encoding,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProduceRequest) Reset() {
@@ -282,6 +288,20 @@ func (x *ProduceRequest) GetPositionsOptional() bool {
 		return x.PositionsOptional
 	}
 	return false
+}
+
+func (x *ProduceRequest) GetKeyEncoding() *Encoding {
+	if x != nil {
+		return x.KeyEncoding
+	}
+	return nil
+}
+
+func (x *ProduceRequest) GetValueEncoding() *Encoding {
+	if x != nil {
+		return x.ValueEncoding
+	}
+	return nil
 }
 
 type isProduceRequest_Payload interface {
@@ -1451,7 +1471,7 @@ var File_thalweg_v1_producer_proto protoreflect.FileDescriptor
 const file_thalweg_v1_producer_proto_rawDesc = "" +
 	"\n" +
 	"\x19thalweg/v1/producer.proto\x12\n" +
-	"thalweg.v1\x1a\x17thalweg/v1/common.proto\x1a\x16thalweg/v1/trace.proto\"\xb7\x05\n" +
+	"thalweg.v1\x1a\x17thalweg/v1/common.proto\x1a\x16thalweg/v1/trace.proto\"\xad\x06\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\tpartition\x18\x02 \x01(\x05H\x01R\tpartition\x88\x01\x01\x121\n" +
@@ -1469,7 +1489,9 @@ const file_thalweg_v1_producer_proto_rawDesc = "" +
 	"\x05delay\x18\f \x01(\v2\x11.thalweg.v1.DelayR\x05delay\x12,\n" +
 	"\x0fexpected_offset\x18\r \x01(\x03H\x02R\x0eexpectedOffset\x88\x01\x01\x12\x19\n" +
 	"\bwrite_id\x18\x0e \x01(\tR\awriteId\x12-\n" +
-	"\x12positions_optional\x18\x10 \x01(\bR\x11positionsOptionalB\t\n" +
+	"\x12positions_optional\x18\x10 \x01(\bR\x11positionsOptional\x127\n" +
+	"\fkey_encoding\x18\x11 \x01(\v2\x14.thalweg.v1.EncodingR\vkeyEncoding\x12;\n" +
+	"\x0evalue_encoding\x18\x12 \x01(\v2\x14.thalweg.v1.EncodingR\rvalueEncodingB\t\n" +
 	"\apayloadB\f\n" +
 	"\n" +
 	"_partitionB\x12\n" +
@@ -1604,8 +1626,9 @@ var file_thalweg_v1_producer_proto_goTypes = []any{
 	(*RecordSet)(nil),             // 16: thalweg.v1.RecordSet
 	(Compression)(0),              // 17: thalweg.v1.Compression
 	(Routing)(0),                  // 18: thalweg.v1.Routing
-	(*Error)(nil),                 // 19: thalweg.v1.Error
-	(*TraceContext)(nil),          // 20: thalweg.v1.TraceContext
+	(*Encoding)(nil),              // 19: thalweg.v1.Encoding
+	(*Error)(nil),                 // 20: thalweg.v1.Error
+	(*TraceContext)(nil),          // 21: thalweg.v1.TraceContext
 }
 var file_thalweg_v1_producer_proto_depIdxs = []int32{
 	16, // 0: thalweg.v1.ProduceRequest.records:type_name -> thalweg.v1.RecordSet
@@ -1614,31 +1637,33 @@ var file_thalweg_v1_producer_proto_depIdxs = []int32{
 	18, // 3: thalweg.v1.ProduceRequest.routing:type_name -> thalweg.v1.Routing
 	3,  // 4: thalweg.v1.ProduceRequest.producer:type_name -> thalweg.v1.ProducerSequence
 	2,  // 5: thalweg.v1.ProduceRequest.delay:type_name -> thalweg.v1.Delay
-	5,  // 6: thalweg.v1.ProduceResponse.results:type_name -> thalweg.v1.ProduceResult
-	8,  // 7: thalweg.v1.ProduceResponse.positions:type_name -> thalweg.v1.RecordPosition
-	7,  // 8: thalweg.v1.ProduceResult.durability:type_name -> thalweg.v1.Durability
-	19, // 9: thalweg.v1.ProduceResult.error:type_name -> thalweg.v1.Error
-	6,  // 10: thalweg.v1.ProduceResult.repeats:type_name -> thalweg.v1.Repeat
-	1,  // 11: thalweg.v1.ProduceStreamRequest.produce:type_name -> thalweg.v1.ProduceRequest
-	20, // 12: thalweg.v1.ProduceStreamRequest.trace_context:type_name -> thalweg.v1.TraceContext
-	10, // 13: thalweg.v1.ProduceStreamRequest.commit:type_name -> thalweg.v1.ProduceStreamCommit
-	12, // 14: thalweg.v1.ProduceStreamResponse.opened:type_name -> thalweg.v1.ProduceStreamOpened
-	13, // 15: thalweg.v1.ProduceStreamResponse.ack:type_name -> thalweg.v1.ProduceStreamAck
-	4,  // 16: thalweg.v1.ProduceStreamAck.response:type_name -> thalweg.v1.ProduceResponse
-	19, // 17: thalweg.v1.ProduceStreamAck.error:type_name -> thalweg.v1.Error
-	15, // 18: thalweg.v1.ProduceStreamAck.next_transaction:type_name -> thalweg.v1.InitProducerResponse
-	4,  // 19: thalweg.v1.ProduceStreamAck.partial_response:type_name -> thalweg.v1.ProduceResponse
-	1,  // 20: thalweg.v1.ProducerService.Produce:input_type -> thalweg.v1.ProduceRequest
-	9,  // 21: thalweg.v1.ProducerService.ProduceStream:input_type -> thalweg.v1.ProduceStreamRequest
-	14, // 22: thalweg.v1.ProducerService.InitProducer:input_type -> thalweg.v1.InitProducerRequest
-	4,  // 23: thalweg.v1.ProducerService.Produce:output_type -> thalweg.v1.ProduceResponse
-	11, // 24: thalweg.v1.ProducerService.ProduceStream:output_type -> thalweg.v1.ProduceStreamResponse
-	15, // 25: thalweg.v1.ProducerService.InitProducer:output_type -> thalweg.v1.InitProducerResponse
-	23, // [23:26] is the sub-list for method output_type
-	20, // [20:23] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	19, // 6: thalweg.v1.ProduceRequest.key_encoding:type_name -> thalweg.v1.Encoding
+	19, // 7: thalweg.v1.ProduceRequest.value_encoding:type_name -> thalweg.v1.Encoding
+	5,  // 8: thalweg.v1.ProduceResponse.results:type_name -> thalweg.v1.ProduceResult
+	8,  // 9: thalweg.v1.ProduceResponse.positions:type_name -> thalweg.v1.RecordPosition
+	7,  // 10: thalweg.v1.ProduceResult.durability:type_name -> thalweg.v1.Durability
+	20, // 11: thalweg.v1.ProduceResult.error:type_name -> thalweg.v1.Error
+	6,  // 12: thalweg.v1.ProduceResult.repeats:type_name -> thalweg.v1.Repeat
+	1,  // 13: thalweg.v1.ProduceStreamRequest.produce:type_name -> thalweg.v1.ProduceRequest
+	21, // 14: thalweg.v1.ProduceStreamRequest.trace_context:type_name -> thalweg.v1.TraceContext
+	10, // 15: thalweg.v1.ProduceStreamRequest.commit:type_name -> thalweg.v1.ProduceStreamCommit
+	12, // 16: thalweg.v1.ProduceStreamResponse.opened:type_name -> thalweg.v1.ProduceStreamOpened
+	13, // 17: thalweg.v1.ProduceStreamResponse.ack:type_name -> thalweg.v1.ProduceStreamAck
+	4,  // 18: thalweg.v1.ProduceStreamAck.response:type_name -> thalweg.v1.ProduceResponse
+	20, // 19: thalweg.v1.ProduceStreamAck.error:type_name -> thalweg.v1.Error
+	15, // 20: thalweg.v1.ProduceStreamAck.next_transaction:type_name -> thalweg.v1.InitProducerResponse
+	4,  // 21: thalweg.v1.ProduceStreamAck.partial_response:type_name -> thalweg.v1.ProduceResponse
+	1,  // 22: thalweg.v1.ProducerService.Produce:input_type -> thalweg.v1.ProduceRequest
+	9,  // 23: thalweg.v1.ProducerService.ProduceStream:input_type -> thalweg.v1.ProduceStreamRequest
+	14, // 24: thalweg.v1.ProducerService.InitProducer:input_type -> thalweg.v1.InitProducerRequest
+	4,  // 25: thalweg.v1.ProducerService.Produce:output_type -> thalweg.v1.ProduceResponse
+	11, // 26: thalweg.v1.ProducerService.ProduceStream:output_type -> thalweg.v1.ProduceStreamResponse
+	15, // 27: thalweg.v1.ProducerService.InitProducer:output_type -> thalweg.v1.InitProducerResponse
+	25, // [25:28] is the sub-list for method output_type
+	22, // [22:25] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_producer_proto_init() }

@@ -38,8 +38,8 @@ type ProducerServiceClient interface {
 	Produce(ctx context.Context, in *ProduceRequest, opts ...grpc.CallOption) (*ProduceResponse, error)
 	// Like Produce, but pipelined: the server appends the requests in the order in which they are sent, and
 	// answers in the same order. The server's first message is `opened`. A failed request does not end the
-	// stream, with one exception: after a request that is larger than max_request_bytes, the server cannot read
-	// the next ones. When the client half-closes, the server answers the open requests and ends the stream with
+	// stream, unless it is larger than max_request_bytes, or its `key_encoding` or `value_encoding` fails.
+	// When the client half-closes, the server answers the open requests and ends the stream with
 	// OK.
 	ProduceStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ProduceStreamRequest, ProduceStreamResponse], error)
 	// Gives an idempotent or transactional producer its producer id and epoch.
@@ -101,8 +101,8 @@ type ProducerServiceServer interface {
 	Produce(context.Context, *ProduceRequest) (*ProduceResponse, error)
 	// Like Produce, but pipelined: the server appends the requests in the order in which they are sent, and
 	// answers in the same order. The server's first message is `opened`. A failed request does not end the
-	// stream, with one exception: after a request that is larger than max_request_bytes, the server cannot read
-	// the next ones. When the client half-closes, the server answers the open requests and ends the stream with
+	// stream, unless it is larger than max_request_bytes, or its `key_encoding` or `value_encoding` fails.
+	// When the client half-closes, the server answers the open requests and ends the stream with
 	// OK.
 	ProduceStream(grpc.BidiStreamingServer[ProduceStreamRequest, ProduceStreamResponse]) error
 	// Gives an idempotent or transactional producer its producer id and epoch.

@@ -175,7 +175,9 @@ type WorkStart struct {
 	// A name for the client, shown to people.
 	ClientId string `protobuf:"bytes,3,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
 	// The duration of this worker's locks in milliseconds, from 1 s to 12 h. Default: the queue's setting.
-	LockMs        *uint32 `protobuf:"varint,4,opt,name=lock_ms,json=lockMs,proto3,oneof" json:"lock_ms,omitempty"`
+	LockMs *uint32 `protobuf:"varint,4,opt,name=lock_ms,json=lockMs,proto3,oneof" json:"lock_ms,omitempty"`
+	// The form of keys and values that name a schema. Default: as they are stored.
+	Decoding      *Decoding `protobuf:"bytes,5,opt,name=decoding,proto3" json:"decoding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -236,6 +238,13 @@ func (x *WorkStart) GetLockMs() uint32 {
 		return *x.LockMs
 	}
 	return 0
+}
+
+func (x *WorkStart) GetDecoding() *Decoding {
+	if x != nil {
+		return x.Decoding
+	}
+	return nil
 }
 
 // One message to a worker.
@@ -797,7 +806,9 @@ type ReceiveRequest struct {
 	// How long to wait for a record, in milliseconds. Default 500; at most 60,000.
 	MaxWaitMs *uint32 `protobuf:"varint,5,opt,name=max_wait_ms,json=maxWaitMs,proto3,oneof" json:"max_wait_ms,omitempty"`
 	// The duration of the locks in milliseconds, from 1 s to 12 h. Default: the queue's setting.
-	LockMs        *uint32 `protobuf:"varint,6,opt,name=lock_ms,json=lockMs,proto3,oneof" json:"lock_ms,omitempty"`
+	LockMs *uint32 `protobuf:"varint,6,opt,name=lock_ms,json=lockMs,proto3,oneof" json:"lock_ms,omitempty"`
+	// The form of keys and values that name a schema. Default: as they are stored.
+	Decoding      *Decoding `protobuf:"bytes,7,opt,name=decoding,proto3" json:"decoding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -872,6 +883,13 @@ func (x *ReceiveRequest) GetLockMs() uint32 {
 		return *x.LockMs
 	}
 	return 0
+}
+
+func (x *ReceiveRequest) GetDecoding() *Decoding {
+	if x != nil {
+		return x.Decoding
+	}
+	return nil
 }
 
 // The answer to a long poll.
@@ -2857,12 +2875,13 @@ const file_thalweg_v1_queue_proto_rawDesc = "" +
 	"\x05start\x18\x01 \x01(\v2\x15.thalweg.v1.WorkStartR\x05start\x12\x16\n" +
 	"\x06credit\x18\x02 \x01(\rR\x06credit\x128\n" +
 	"\vsettlements\x18\x03 \x03(\v2\x16.thalweg.v1.SettlementR\vsettlements\x12\x1b\n" +
-	"\tsettle_id\x18\x04 \x01(\x04R\bsettleId\"\x85\x01\n" +
+	"\tsettle_id\x18\x04 \x01(\x04R\bsettleId\"\xb7\x01\n" +
 	"\tWorkStart\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\tR\x06topics\x12\x1b\n" +
 	"\tclient_id\x18\x03 \x01(\tR\bclientId\x12\x1c\n" +
-	"\alock_ms\x18\x04 \x01(\rH\x00R\x06lockMs\x88\x01\x01B\n" +
+	"\alock_ms\x18\x04 \x01(\rH\x00R\x06lockMs\x88\x01\x01\x120\n" +
+	"\bdecoding\x18\x05 \x01(\v2\x14.thalweg.v1.DecodingR\bdecodingB\n" +
 	"\n" +
 	"\b_lock_ms\"\xb9\x01\n" +
 	"\fWorkResponse\x123\n" +
@@ -2909,7 +2928,7 @@ const file_thalweg_v1_queue_proto_rawDesc = "" +
 	"\f_duration_ms\"N\n" +
 	"\rSettleFailure\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12'\n" +
-	"\x05error\x18\x02 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\x88\x02\n" +
+	"\x05error\x18\x02 \x01(\v2\x11.thalweg.v1.ErrorR\x05error\"\xba\x02\n" +
 	"\x0eReceiveRequest\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\tR\x06topics\x12$\n" +
@@ -2917,7 +2936,8 @@ const file_thalweg_v1_queue_proto_rawDesc = "" +
 	"maxRecords\x88\x01\x01\x12 \n" +
 	"\tmax_bytes\x18\x04 \x01(\rH\x01R\bmaxBytes\x88\x01\x01\x12#\n" +
 	"\vmax_wait_ms\x18\x05 \x01(\rH\x02R\tmaxWaitMs\x88\x01\x01\x12\x1c\n" +
-	"\alock_ms\x18\x06 \x01(\rH\x03R\x06lockMs\x88\x01\x01B\x0e\n" +
+	"\alock_ms\x18\x06 \x01(\rH\x03R\x06lockMs\x88\x01\x01\x120\n" +
+	"\bdecoding\x18\a \x01(\v2\x14.thalweg.v1.DecodingR\bdecodingB\x0e\n" +
 	"\f_max_recordsB\f\n" +
 	"\n" +
 	"_max_bytesB\x0e\n" +
@@ -3174,64 +3194,67 @@ var file_thalweg_v1_queue_proto_goTypes = []any{
 	(*DiscardDeadRecordsRequest)(nil),  // 34: thalweg.v1.DiscardDeadRecordsRequest
 	(*DiscardDeadRecordsResponse)(nil), // 35: thalweg.v1.DiscardDeadRecordsResponse
 	nil,                                // 36: thalweg.v1.ConfigureQueueRequest.SetEntry
-	(*Error)(nil),                      // 37: thalweg.v1.Error
-	(*Record)(nil),                     // 38: thalweg.v1.Record
+	(*Decoding)(nil),                   // 37: thalweg.v1.Decoding
+	(*Error)(nil),                      // 38: thalweg.v1.Error
+	(*Record)(nil),                     // 39: thalweg.v1.Record
 }
 var file_thalweg_v1_queue_proto_depIdxs = []int32{
 	2,  // 0: thalweg.v1.WorkRequest.start:type_name -> thalweg.v1.WorkStart
 	8,  // 1: thalweg.v1.WorkRequest.settlements:type_name -> thalweg.v1.Settlement
-	4,  // 2: thalweg.v1.WorkResponse.started:type_name -> thalweg.v1.WorkStarted
-	5,  // 3: thalweg.v1.WorkResponse.delivered:type_name -> thalweg.v1.Deliveries
-	6,  // 4: thalweg.v1.WorkResponse.settled:type_name -> thalweg.v1.WorkSettled
-	7,  // 5: thalweg.v1.Deliveries.deliveries:type_name -> thalweg.v1.Delivery
-	9,  // 6: thalweg.v1.WorkSettled.failures:type_name -> thalweg.v1.SettleFailure
-	37, // 7: thalweg.v1.WorkSettled.error:type_name -> thalweg.v1.Error
-	38, // 8: thalweg.v1.Delivery.records:type_name -> thalweg.v1.Record
-	0,  // 9: thalweg.v1.Settlement.outcome:type_name -> thalweg.v1.Outcome
-	37, // 10: thalweg.v1.SettleFailure.error:type_name -> thalweg.v1.Error
-	7,  // 11: thalweg.v1.ReceiveResponse.deliveries:type_name -> thalweg.v1.Delivery
-	8,  // 12: thalweg.v1.SettleRequest.settlements:type_name -> thalweg.v1.Settlement
-	9,  // 13: thalweg.v1.SettleResponse.failures:type_name -> thalweg.v1.SettleFailure
-	36, // 14: thalweg.v1.ConfigureQueueRequest.set:type_name -> thalweg.v1.ConfigureQueueRequest.SetEntry
-	17, // 15: thalweg.v1.ConfigureQueueResponse.settings:type_name -> thalweg.v1.QueueSetting
-	16, // 16: thalweg.v1.ConfigureQueueResponse.filter_starts:type_name -> thalweg.v1.QueueFilterStart
-	17, // 17: thalweg.v1.DescribeQueueResponse.settings:type_name -> thalweg.v1.QueueSetting
-	21, // 18: thalweg.v1.DescribeQueueResponse.workers:type_name -> thalweg.v1.QueueWorker
-	22, // 19: thalweg.v1.DescribeQueueResponse.partitions:type_name -> thalweg.v1.QueuePartition
-	20, // 20: thalweg.v1.DescribeQueueResponse.tenants:type_name -> thalweg.v1.QueueTenant
-	25, // 21: thalweg.v1.ListDeadRecordsRequest.after:type_name -> thalweg.v1.DeadRecords
-	25, // 22: thalweg.v1.ListDeadRecordsResponse.ranges:type_name -> thalweg.v1.DeadRecords
-	30, // 23: thalweg.v1.RedriveDeadLettersRequest.resume:type_name -> thalweg.v1.RedrivePosition
-	31, // 24: thalweg.v1.RedriveDeadLettersResponse.refused:type_name -> thalweg.v1.RefusedLetter
-	30, // 25: thalweg.v1.RedriveDeadLettersResponse.resume:type_name -> thalweg.v1.RedrivePosition
-	37, // 26: thalweg.v1.RefusedLetter.error:type_name -> thalweg.v1.Error
-	25, // 27: thalweg.v1.GetDeadRecordResponse.dead:type_name -> thalweg.v1.DeadRecords
-	38, // 28: thalweg.v1.GetDeadRecordResponse.record:type_name -> thalweg.v1.Record
-	1,  // 29: thalweg.v1.QueueService.Work:input_type -> thalweg.v1.WorkRequest
-	10, // 30: thalweg.v1.QueueService.Receive:input_type -> thalweg.v1.ReceiveRequest
-	12, // 31: thalweg.v1.QueueService.Settle:input_type -> thalweg.v1.SettleRequest
-	14, // 32: thalweg.v1.QueueService.ConfigureQueue:input_type -> thalweg.v1.ConfigureQueueRequest
-	18, // 33: thalweg.v1.QueueService.DescribeQueue:input_type -> thalweg.v1.DescribeQueueRequest
-	23, // 34: thalweg.v1.QueueService.ListDeadRecords:input_type -> thalweg.v1.ListDeadRecordsRequest
-	26, // 35: thalweg.v1.QueueService.RetryDeadRecords:input_type -> thalweg.v1.RetryDeadRecordsRequest
-	28, // 36: thalweg.v1.QueueService.RedriveDeadLetters:input_type -> thalweg.v1.RedriveDeadLettersRequest
-	32, // 37: thalweg.v1.QueueService.GetDeadRecord:input_type -> thalweg.v1.GetDeadRecordRequest
-	34, // 38: thalweg.v1.QueueService.DiscardDeadRecords:input_type -> thalweg.v1.DiscardDeadRecordsRequest
-	3,  // 39: thalweg.v1.QueueService.Work:output_type -> thalweg.v1.WorkResponse
-	11, // 40: thalweg.v1.QueueService.Receive:output_type -> thalweg.v1.ReceiveResponse
-	13, // 41: thalweg.v1.QueueService.Settle:output_type -> thalweg.v1.SettleResponse
-	15, // 42: thalweg.v1.QueueService.ConfigureQueue:output_type -> thalweg.v1.ConfigureQueueResponse
-	19, // 43: thalweg.v1.QueueService.DescribeQueue:output_type -> thalweg.v1.DescribeQueueResponse
-	24, // 44: thalweg.v1.QueueService.ListDeadRecords:output_type -> thalweg.v1.ListDeadRecordsResponse
-	27, // 45: thalweg.v1.QueueService.RetryDeadRecords:output_type -> thalweg.v1.RetryDeadRecordsResponse
-	29, // 46: thalweg.v1.QueueService.RedriveDeadLetters:output_type -> thalweg.v1.RedriveDeadLettersResponse
-	33, // 47: thalweg.v1.QueueService.GetDeadRecord:output_type -> thalweg.v1.GetDeadRecordResponse
-	35, // 48: thalweg.v1.QueueService.DiscardDeadRecords:output_type -> thalweg.v1.DiscardDeadRecordsResponse
-	39, // [39:49] is the sub-list for method output_type
-	29, // [29:39] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	37, // 2: thalweg.v1.WorkStart.decoding:type_name -> thalweg.v1.Decoding
+	4,  // 3: thalweg.v1.WorkResponse.started:type_name -> thalweg.v1.WorkStarted
+	5,  // 4: thalweg.v1.WorkResponse.delivered:type_name -> thalweg.v1.Deliveries
+	6,  // 5: thalweg.v1.WorkResponse.settled:type_name -> thalweg.v1.WorkSettled
+	7,  // 6: thalweg.v1.Deliveries.deliveries:type_name -> thalweg.v1.Delivery
+	9,  // 7: thalweg.v1.WorkSettled.failures:type_name -> thalweg.v1.SettleFailure
+	38, // 8: thalweg.v1.WorkSettled.error:type_name -> thalweg.v1.Error
+	39, // 9: thalweg.v1.Delivery.records:type_name -> thalweg.v1.Record
+	0,  // 10: thalweg.v1.Settlement.outcome:type_name -> thalweg.v1.Outcome
+	38, // 11: thalweg.v1.SettleFailure.error:type_name -> thalweg.v1.Error
+	37, // 12: thalweg.v1.ReceiveRequest.decoding:type_name -> thalweg.v1.Decoding
+	7,  // 13: thalweg.v1.ReceiveResponse.deliveries:type_name -> thalweg.v1.Delivery
+	8,  // 14: thalweg.v1.SettleRequest.settlements:type_name -> thalweg.v1.Settlement
+	9,  // 15: thalweg.v1.SettleResponse.failures:type_name -> thalweg.v1.SettleFailure
+	36, // 16: thalweg.v1.ConfigureQueueRequest.set:type_name -> thalweg.v1.ConfigureQueueRequest.SetEntry
+	17, // 17: thalweg.v1.ConfigureQueueResponse.settings:type_name -> thalweg.v1.QueueSetting
+	16, // 18: thalweg.v1.ConfigureQueueResponse.filter_starts:type_name -> thalweg.v1.QueueFilterStart
+	17, // 19: thalweg.v1.DescribeQueueResponse.settings:type_name -> thalweg.v1.QueueSetting
+	21, // 20: thalweg.v1.DescribeQueueResponse.workers:type_name -> thalweg.v1.QueueWorker
+	22, // 21: thalweg.v1.DescribeQueueResponse.partitions:type_name -> thalweg.v1.QueuePartition
+	20, // 22: thalweg.v1.DescribeQueueResponse.tenants:type_name -> thalweg.v1.QueueTenant
+	25, // 23: thalweg.v1.ListDeadRecordsRequest.after:type_name -> thalweg.v1.DeadRecords
+	25, // 24: thalweg.v1.ListDeadRecordsResponse.ranges:type_name -> thalweg.v1.DeadRecords
+	30, // 25: thalweg.v1.RedriveDeadLettersRequest.resume:type_name -> thalweg.v1.RedrivePosition
+	31, // 26: thalweg.v1.RedriveDeadLettersResponse.refused:type_name -> thalweg.v1.RefusedLetter
+	30, // 27: thalweg.v1.RedriveDeadLettersResponse.resume:type_name -> thalweg.v1.RedrivePosition
+	38, // 28: thalweg.v1.RefusedLetter.error:type_name -> thalweg.v1.Error
+	25, // 29: thalweg.v1.GetDeadRecordResponse.dead:type_name -> thalweg.v1.DeadRecords
+	39, // 30: thalweg.v1.GetDeadRecordResponse.record:type_name -> thalweg.v1.Record
+	1,  // 31: thalweg.v1.QueueService.Work:input_type -> thalweg.v1.WorkRequest
+	10, // 32: thalweg.v1.QueueService.Receive:input_type -> thalweg.v1.ReceiveRequest
+	12, // 33: thalweg.v1.QueueService.Settle:input_type -> thalweg.v1.SettleRequest
+	14, // 34: thalweg.v1.QueueService.ConfigureQueue:input_type -> thalweg.v1.ConfigureQueueRequest
+	18, // 35: thalweg.v1.QueueService.DescribeQueue:input_type -> thalweg.v1.DescribeQueueRequest
+	23, // 36: thalweg.v1.QueueService.ListDeadRecords:input_type -> thalweg.v1.ListDeadRecordsRequest
+	26, // 37: thalweg.v1.QueueService.RetryDeadRecords:input_type -> thalweg.v1.RetryDeadRecordsRequest
+	28, // 38: thalweg.v1.QueueService.RedriveDeadLetters:input_type -> thalweg.v1.RedriveDeadLettersRequest
+	32, // 39: thalweg.v1.QueueService.GetDeadRecord:input_type -> thalweg.v1.GetDeadRecordRequest
+	34, // 40: thalweg.v1.QueueService.DiscardDeadRecords:input_type -> thalweg.v1.DiscardDeadRecordsRequest
+	3,  // 41: thalweg.v1.QueueService.Work:output_type -> thalweg.v1.WorkResponse
+	11, // 42: thalweg.v1.QueueService.Receive:output_type -> thalweg.v1.ReceiveResponse
+	13, // 43: thalweg.v1.QueueService.Settle:output_type -> thalweg.v1.SettleResponse
+	15, // 44: thalweg.v1.QueueService.ConfigureQueue:output_type -> thalweg.v1.ConfigureQueueResponse
+	19, // 45: thalweg.v1.QueueService.DescribeQueue:output_type -> thalweg.v1.DescribeQueueResponse
+	24, // 46: thalweg.v1.QueueService.ListDeadRecords:output_type -> thalweg.v1.ListDeadRecordsResponse
+	27, // 47: thalweg.v1.QueueService.RetryDeadRecords:output_type -> thalweg.v1.RetryDeadRecordsResponse
+	29, // 48: thalweg.v1.QueueService.RedriveDeadLetters:output_type -> thalweg.v1.RedriveDeadLettersResponse
+	33, // 49: thalweg.v1.QueueService.GetDeadRecord:output_type -> thalweg.v1.GetDeadRecordResponse
+	35, // 50: thalweg.v1.QueueService.DiscardDeadRecords:output_type -> thalweg.v1.DiscardDeadRecordsResponse
+	41, // [41:51] is the sub-list for method output_type
+	31, // [31:41] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_queue_proto_init() }

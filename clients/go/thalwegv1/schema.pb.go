@@ -2104,7 +2104,10 @@ type EncodeValuesRequest struct {
 	Json [][]byte `protobuf:"bytes,4,rep,name=json,proto3" json:"json,omitempty"`
 	// For a copy: one entry for each text, which then keeps its schema and its message. If the subject exists, it must
 	// have that schema.
-	Origins       []*DataOrigin `protobuf:"bytes,5,rep,name=origins,proto3" json:"origins,omitempty"`
+	Origins []*DataOrigin `protobuf:"bytes,5,rep,name=origins,proto3" json:"origins,omitempty"`
+	// Instead of `json`: the bytes that the library of Protobuf or Avro has written. They are checked, and get the schema's
+	// id. Avro needs `version`, and a Protobuf file with several messages needs `message`.
+	Payloads      [][]byte `protobuf:"bytes,6,rep,name=payloads,proto3" json:"payloads,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2170,6 +2173,13 @@ func (x *EncodeValuesRequest) GetJson() [][]byte {
 func (x *EncodeValuesRequest) GetOrigins() []*DataOrigin {
 	if x != nil {
 		return x.Origins
+	}
+	return nil
+}
+
+func (x *EncodeValuesRequest) GetPayloads() [][]byte {
+	if x != nil {
+		return x.Payloads
 	}
 	return nil
 }
@@ -2854,13 +2864,14 @@ const file_thalweg_v1_schema_proto_rawDesc = "" +
 	"schemaGuid\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessageB\f\n" +
 	"\n" +
-	"_schema_id\"\xba\x01\n" +
+	"_schema_id\"\xd6\x01\n" +
 	"\x13EncodeValuesRequest\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x1d\n" +
 	"\aversion\x18\x02 \x01(\x05H\x00R\aversion\x88\x01\x01\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12\x12\n" +
 	"\x04json\x18\x04 \x03(\fR\x04json\x120\n" +
-	"\aorigins\x18\x05 \x03(\v2\x16.thalweg.v1.DataOriginR\aoriginsB\n" +
+	"\aorigins\x18\x05 \x03(\v2\x16.thalweg.v1.DataOriginR\aorigins\x12\x1a\n" +
+	"\bpayloads\x18\x06 \x03(\fR\bpayloadsB\n" +
 	"\n" +
 	"\b_version\"{\n" +
 	"\x14EncodeValuesResponse\x12\x16\n" +

@@ -74,7 +74,7 @@ type SchemaServiceClient interface {
 	ConfigureSubject(ctx context.Context, in *ConfigureSubjectRequest, opts ...grpc.CallOption) (*ConfigureSubjectResponse, error)
 	// Turns the keys and values of records into JSON, with the schemas that they name.
 	DecodeRecords(ctx context.Context, in *DecodeRecordsRequest, opts ...grpc.CallOption) (*DecodeRecordsResponse, error)
-	// Turns JSON into keys or values that name a schema of a subject.
+	// Turns JSON or payloads into keys or values that name a schema of a subject.
 	// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_RECORD.
 	EncodeValues(ctx context.Context, in *EncodeValuesRequest, opts ...grpc.CallOption) (*EncodeValuesResponse, error)
 	// Tells how full the registry is, and which subjects take the most room. Needs the right to describe the cluster.
@@ -264,7 +264,7 @@ type SchemaServiceServer interface {
 	ConfigureSubject(context.Context, *ConfigureSubjectRequest) (*ConfigureSubjectResponse, error)
 	// Turns the keys and values of records into JSON, with the schemas that they name.
 	DecodeRecords(context.Context, *DecodeRecordsRequest) (*DecodeRecordsResponse, error)
-	// Turns JSON into keys or values that name a schema of a subject.
+	// Turns JSON or payloads into keys or values that name a schema of a subject.
 	// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_RECORD.
 	EncodeValues(context.Context, *EncodeValuesRequest) (*EncodeValuesResponse, error)
 	// Tells how full the registry is, and which subjects take the most room. Needs the right to describe the cluster.

@@ -83,6 +83,11 @@ fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
         .boxed("thalweg.v1.Error.coordinator")
         .boxed("thalweg.internal.v1.GroupReply.reply.queue")
         .boxed("thalweg.internal.v1.PartitionEnd.reason.error")
+        // The same holds for records and writes.
+        .boxed("thalweg.v1.Record.key_schema")
+        .boxed("thalweg.v1.Record.value_schema")
+        .boxed("thalweg.v1.ProduceRequest.key_encoding")
+        .boxed("thalweg.v1.ProduceRequest.value_encoding")
         .skip_debug(WITH_SECRETS)
         .codec_path("crate::codec::Codec")
         .compile_fds(compiler.file_descriptor_set())?;

@@ -25,7 +25,7 @@ fn fields_of(request: TypeId) -> &'static [Field] {
     if request == TypeId::of::<v1::DescribeTransactionsRequest>() { const FIELDS: &[Field] = &[counted(1, "transactional_ids", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::DescribeUsageRequest>() { const FIELDS: &[Field] = &[counted(1, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ElectLeadersRequest>() { const FIELDS: &[Field] = &[counted(1, "partitions", &[])]; return FIELDS; }
-    if request == TypeId::of::<v1::EncodeValuesRequest>() { const FIELDS: &[Field] = &[counted(4, "json", &[]), counted(5, "origins", &[])]; return FIELDS; }
+    if request == TypeId::of::<v1::EncodeValuesRequest>() { const FIELDS: &[Field] = &[counted(4, "json", &[]), counted(5, "origins", &[]), counted(6, "payloads", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::FetchOffsetsRequest>() { const FIELDS: &[Field] = &[counted(4, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::FetchRequest>() { const FIELDS: &[Field] = &[counted(1, "partitions", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::FetchStreamRequest>() { const FIELDS: &[Field] = &[inside(2, &[counted(1, "partitions", &[])]), inside(3, &[counted(1, "partitions", &[])])]; return FIELDS; }

@@ -1429,6 +1429,56 @@ pub struct Record {
     /// The meaning of timestamp_ms. Set on records that are read, ignored on records that are produced.
     #[prost(enumeration = "TimestampType", tag = "6")]
     pub timestamp_type: i32,
+    /// The schema of the key, if the read has a `decoding` for keys and the key is not null. Ignored in a write.
+    #[prost(message, optional, boxed, tag = "7")]
+    pub key_schema: ::core::option::Option<::prost::alloc::boxed::Box<DataSchema>>,
+    /// The same for the value.
+    #[prost(message, optional, boxed, tag = "8")]
+    pub value_schema: ::core::option::Option<::prost::alloc::boxed::Box<DataSchema>>,
+}
+/// Lets the broker check the keys or the values of a write against a schema, and store them with its id. Null stays null.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Encoding {
+    /// The form in which they are sent. Required.
+    #[prost(enumeration = "DataForm", tag = "1")]
+    pub form: i32,
+    /// The subject of the schema. Empty: the topic's name with `-key` or `-value`.
+    #[prost(string, tag = "2")]
+    pub subject: ::prost::alloc::string::String,
+    /// The version's number. Absent: the latest one. Avro payloads need the version with which they were written.
+    #[prost(int32, optional, tag = "3")]
+    pub version: ::core::option::Option<i32>,
+    /// For Protobuf: the name of the message, with or without its package. Payloads need it if the file has several
+    /// messages. Empty: the message that the subject names, or else the first one of the file.
+    #[prost(string, tag = "4")]
+    pub message: ::prost::alloc::string::String,
+}
+/// The form in which a read returns keys and values that name a schema. Needs plain records, and the right to read the
+/// schemas. With JSON, the default sizes of responses are 256 KiB of stored records, because JSON is larger.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Decoding {
+    /// The form of the keys. Default: as they are stored.
+    #[prost(enumeration = "DataForm", tag = "1")]
+    pub key: i32,
+    /// The form of the values. Default: as they are stored.
+    #[prost(enumeration = "DataForm", tag = "2")]
+    pub value: i32,
+    /// Whether JSON has dates, times and timestamps as ISO 8601 text.
+    #[prost(bool, tag = "3")]
+    pub iso_times: bool,
+}
+/// The schema of a key or a value that a read has decoded.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DataSchema {
+    /// The schema's id, for SchemaService.GetSchema. 0: it is not known.
+    #[prost(int32, tag = "1")]
+    pub id: i32,
+    /// For Protobuf: the full name of the message.
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
+    /// Why the data does not decode. It is then returned as it is stored.
+    #[prost(string, tag = "3")]
+    pub problem: ::prost::alloc::string::String,
 }
 /// Plain records, in order.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1941,6 +1991,39 @@ impl IsolationLevel {
         }
     }
 }
+/// The form of keys or values that have a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DataForm {
+    /// As they are stored: the schema's id, and then the payload.
+    Unspecified = 0,
+    /// Only the payload: the bytes that the library of Protobuf or Avro writes and parses, or the text for a JSON Schema.
+    Payload = 1,
+    /// JSON in UTF-8, whatever the format of the schema is.
+    Json = 2,
+}
+impl DataForm {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DATA_FORM_UNSPECIFIED",
+            Self::Payload => "DATA_FORM_PAYLOAD",
+            Self::Json => "DATA_FORM_JSON",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DATA_FORM_UNSPECIFIED" => Some(Self::Unspecified),
+            "DATA_FORM_PAYLOAD" => Some(Self::Payload),
+            "DATA_FORM_JSON" => Some(Self::Json),
+            _ => None,
+        }
+    }
+}
 /// Who logs in.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
@@ -2356,6 +2439,14 @@ pub struct ProduceRequest {
     /// the index i then has the offset base_offset + i. This saves time on both sides. Use `positions` if there are any.
     #[prost(bool, tag = "16")]
     pub positions_optional: bool,
+    /// The schema and the form of the keys. Needs plain records. Absent: they are stored as they are sent. If a key does
+    /// not fit, nothing is written, and a ProduceStream ends.
+    /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_RECORD.
+    #[prost(message, optional, boxed, tag = "17")]
+    pub key_encoding: ::core::option::Option<::prost::alloc::boxed::Box<Encoding>>,
+    /// The same for the values.
+    #[prost(message, optional, boxed, tag = "18")]
+    pub value_encoding: ::core::option::Option<::prost::alloc::boxed::Box<Encoding>>,
     /// The records to write.
     #[prost(oneof = "produce_request::Payload", tags = "3, 4")]
     pub payload: ::core::option::Option<produce_request::Payload>,
@@ -2812,8 +2903,8 @@ pub mod producer_service_client {
         }
         /// Like Produce, but pipelined: the server appends the requests in the order in which they are sent, and
         /// answers in the same order. The server's first message is `opened`. A failed request does not end the
-        /// stream, with one exception: after a request that is larger than max_request_bytes, the server cannot read
-        /// the next ones. When the client half-closes, the server answers the open requests and ends the stream with
+        /// stream, unless it is larger than max_request_bytes, or its `key_encoding` or `value_encoding` fails.
+        /// When the client half-closes, the server answers the open requests and ends the stream with
         /// OK.
         pub async fn produce_stream(
             &mut self,
@@ -2889,8 +2980,8 @@ pub mod producer_service_server {
             + 'static;
         /// Like Produce, but pipelined: the server appends the requests in the order in which they are sent, and
         /// answers in the same order. The server's first message is `opened`. A failed request does not end the
-        /// stream, with one exception: after a request that is larger than max_request_bytes, the server cannot read
-        /// the next ones. When the client half-closes, the server answers the open requests and ends the stream with
+        /// stream, unless it is larger than max_request_bytes, or its `key_encoding` or `value_encoding` fails.
+        /// When the client half-closes, the server answers the open requests and ends the stream with
         /// OK.
         async fn produce_stream(
             &self,
@@ -3510,6 +3601,10 @@ pub struct EncodeValuesRequest {
     /// have that schema.
     #[prost(message, repeated, tag = "5")]
     pub origins: ::prost::alloc::vec::Vec<DataOrigin>,
+    /// Instead of `json`: the bytes that the library of Protobuf or Avro has written. They are checked, and get the schema's
+    /// id. Avro needs `version`, and a Protobuf file with several messages needs `message`.
+    #[prost(bytes = "bytes", repeated, tag = "6")]
+    pub payloads: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// The first texts of the request, encoded. Ask again for the others, with `version`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4010,7 +4105,7 @@ pub mod schema_service_client {
             let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
             Ok(response.map(crate::unary::Incoming::downcast))
         }
-        /// Turns JSON into keys or values that name a schema of a subject.
+        /// Turns JSON or payloads into keys or values that name a schema of a subject.
         /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_RECORD.
         pub async fn encode_values(
             &mut self,
@@ -4165,7 +4260,7 @@ pub mod schema_service_server {
             tonic::Response<super::DecodeRecordsResponse>,
             tonic::Status,
         >;
-        /// Turns JSON into keys or values that name a schema of a subject.
+        /// Turns JSON or payloads into keys or values that name a schema of a subject.
         /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_RECORD.
         async fn encode_values(
             &self,
@@ -4451,6 +4546,9 @@ pub struct FetchRequest {
     /// Empty: all records match.
     #[prost(string, tag = "10")]
     pub filter: ::prost::alloc::string::String,
+    /// The form of keys and values that name a schema. Default: as they are stored.
+    #[prost(message, optional, tag = "11")]
+    pub decoding: ::core::option::Option<Decoding>,
 }
 /// The position to read in one partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4738,6 +4836,9 @@ pub struct TailRequest {
     /// With `decode`: the filter sees dates, times and timestamps as ISO 8601 text.
     #[prost(bool, tag = "13")]
     pub iso_times: bool,
+    /// The form of keys and values that name a schema. Default: as they are stored.
+    #[prost(message, optional, tag = "14")]
+    pub decoding: ::core::option::Option<Decoding>,
 }
 /// Where a reader is in a topic.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -10267,6 +10368,10 @@ pub struct SubscribeStart {
     /// partition is taken from the member. Default: max_poll_interval_ms.
     #[prost(uint32, optional, tag = "3")]
     pub revoke_timeout_ms: ::core::option::Option<u32>,
+    /// The form of keys and values that name a schema. Default: as they are stored. With it, credit must count records,
+    /// and no bytes.
+    #[prost(message, optional, tag = "4")]
+    pub decoding: ::core::option::Option<Decoding>,
 }
 /// Offsets to commit.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -10522,6 +10627,9 @@ pub struct PollRequest {
     /// `revoking` and `assigned`. Sending the same subscription again has no effect.
     #[prost(message, optional, tag = "10")]
     pub subscription: ::core::option::Option<GroupSubscription>,
+    /// The form of keys and values that name a schema. Default: as they are stored.
+    #[prost(message, optional, tag = "11")]
+    pub decoding: ::core::option::Option<Decoding>,
 }
 /// The result of a poll.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -12053,6 +12161,9 @@ pub struct WorkStart {
     /// The duration of this worker's locks in milliseconds, from 1 s to 12 h. Default: the queue's setting.
     #[prost(uint32, optional, tag = "4")]
     pub lock_ms: ::core::option::Option<u32>,
+    /// The form of keys and values that name a schema. Default: as they are stored.
+    #[prost(message, optional, tag = "5")]
+    pub decoding: ::core::option::Option<Decoding>,
 }
 /// One message to a worker.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -12197,6 +12308,9 @@ pub struct ReceiveRequest {
     /// The duration of the locks in milliseconds, from 1 s to 12 h. Default: the queue's setting.
     #[prost(uint32, optional, tag = "6")]
     pub lock_ms: ::core::option::Option<u32>,
+    /// The form of keys and values that name a schema. Default: as they are stored.
+    #[prost(message, optional, tag = "7")]
+    pub decoding: ::core::option::Option<Decoding>,
 }
 /// The answer to a long poll.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -24,6 +24,8 @@ fn samples() -> Vec<v1::Record> {
         timestamp_ms: Some(1_700_000_000_005),
         offset: -9,
         timestamp_type: 2,
+        key_schema: None,
+        value_schema: None,
     };
     let empty = v1::Record {
         key: Some(Bytes::new()),

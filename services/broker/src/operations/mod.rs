@@ -9,6 +9,7 @@
 mod admin;
 mod cluster;
 mod connections;
+mod decoding;
 mod deleted_topics;
 mod delivered;
 mod describe;

@@ -1,5 +1,6 @@
 //! The operations whose one answer has records.
 
+use super::decoding::take_decoding;
 use super::delivered::DeliveryCounter;
 use super::{Answer, Operations, checked};
 use crate::access::Caller;
@@ -11,14 +12,15 @@ impl Operations {
     pub fn fetch<'a>(
         &'a self,
         caller: &'a Caller,
-        request: v1::FetchRequest,
+        mut request: v1::FetchRequest,
     ) -> CallFuture<'a, Answer<v1::FetchResponse>> {
         Box::pin(async move {
+            let decoding = take_decoding(&mut request.decoding, &mut request.max_bytes)?;
             let answer: Answer<v1::FetchResponse> =
                 checked(caller, "fetch", request, |request| self.logs.fetch(caller, request)).await?;
             DeliveryCounter::for_response(&self.local, caller, &answer.message)
                 .partitions(&answer.message.partitions);
-            Ok(answer)
+            self.decoded(caller, decoding, answer).await
         })
     }
 
@@ -26,14 +28,15 @@ impl Operations {
     pub fn poll<'a>(
         &'a self,
         caller: &'a Caller,
-        request: v1::PollRequest,
+        mut request: v1::PollRequest,
     ) -> CallFuture<'a, Answer<v1::PollResponse>> {
         Box::pin(async move {
+            let decoding = take_decoding(&mut request.decoding, &mut request.max_bytes)?;
             let answer: Answer<v1::PollResponse> =
                 checked(caller, "poll", request, |request| self.groups.poll(caller, request)).await?;
             DeliveryCounter::for_response(&self.local, caller, &answer.message)
                 .partitions(&answer.message.partitions);
-            Ok(answer)
+            self.decoded(caller, decoding, answer).await
         })
     }
 
@@ -41,13 +44,14 @@ impl Operations {
     pub fn receive<'a>(
         &'a self,
         caller: &'a Caller,
-        request: v1::ReceiveRequest,
+        mut request: v1::ReceiveRequest,
     ) -> CallFuture<'a, Answer<v1::ReceiveResponse>> {
         Box::pin(async move {
+            let decoding = take_decoding(&mut request.decoding, &mut request.max_bytes)?;
             let answer: Answer<v1::ReceiveResponse> =
                 checked(caller, "receive", request, |request| self.queues.receive(caller, request)).await?;
             DeliveryCounter::new(&self.local, caller).jobs(&answer.message.deliveries);
-            Ok(answer)
+            self.decoded(caller, decoding, answer).await
         })
     }
 

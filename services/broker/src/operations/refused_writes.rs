@@ -18,8 +18,13 @@ impl Operations {
             let records = TransactionalRecords::of(&request);
             let watched =
                 records.and_then(|records| WatchedWrite::of_records(&self.transactions, caller, records));
-            let answer =
-                checked(caller, "produce", request, |request| self.logs.produce(caller, request)).await;
+            let write = |mut request: v1::ProduceRequest| async move {
+                if request.has_encoding() {
+                    Box::pin(self.schemas.encode_write(caller, &mut request)).await?;
+                }
+                self.logs.produce(caller, request).await
+            };
+            let answer = checked(caller, "produce", request, write).await;
             if let Some(watched) = watched {
                 let outcome = answer.as_ref().map(|answer| &answer.message);
                 Box::pin(watched.report_records(outcome)).await?;

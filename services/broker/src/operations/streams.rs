@@ -1,8 +1,10 @@
 //! The operations that answer with a stream. If they also read a stream, they check each of its messages.
 
 use super::Operations;
+use super::decoding::{StreamDecoding, take_decoding, take_from_member, take_from_worker};
 use super::delivered::DeliveryCounter;
 use crate::access::{CallOrigin, Caller, CheckedRequest, check_assignments, check_member};
+use futures_util::future::{Either, ready};
 use futures_util::{StreamExt, TryStreamExt};
 use std::sync::Arc;
 use thalweg_cluster_logs::stream::MessageStream;
@@ -15,10 +17,32 @@ impl Operations {
         caller: Caller,
         inbound: MessageStream<v1::ProduceStreamRequest>,
     ) -> MessageStream<v1::ProduceStreamResponse> {
-        let write = |inbound| self.logs.produce_stream(caller.clone(), inbound);
+        let write = |inbound| self.logs.produce_stream(caller.clone(), self.encoded_writes(&caller, inbound));
         self.measure_writes(&caller, inbound, |inbound| {
             self.transactions.watch_stream(&caller, inbound, write)
         })
+    }
+
+    /// Applies the encodings of a stream's writes. A failure ends the stream.
+    fn encoded_writes(
+        &self,
+        caller: &Caller,
+        requests: MessageStream<v1::ProduceStreamRequest>,
+    ) -> MessageStream<v1::ProduceStreamRequest> {
+        let shared = Arc::new((Arc::clone(&self.schemas), Caller { deadline: None, ..caller.clone() }));
+        let encode = move |mut request: v1::ProduceStreamRequest| {
+            let Some(mut write) = request.produce.take_if(|write| write.has_encoding()) else {
+                return Either::Left(ready(Ok(request)));
+            };
+            let shared = Arc::clone(&shared);
+            Either::Right(Box::pin(async move {
+                let (schemas, caller) = &*shared;
+                write.check(&caller.access)?;
+                schemas.encode_write(caller, &mut write).await?;
+                Ok(v1::ProduceStreamRequest { produce: Some(write), ..request })
+            }))
+        };
+        requests.and_then(encode).boxed()
     }
 
     /// Reads the partitions that a stream of requests assigns.
@@ -43,12 +67,17 @@ impl Operations {
     pub async fn tail(
         &self,
         caller: &Caller,
-        request: v1::TailRequest,
+        mut request: v1::TailRequest,
     ) -> Result<MessageStream<v1::TailResponse>, ApiError> {
+        let decoding = take_decoding(&mut request.decoding, &mut None)?;
         let topic = request.topic.clone();
         let counter = DeliveryCounter::new(&self.local, caller);
         let messages = self.uncounted_tail(caller, request).await?;
-        Ok(messages.inspect_ok(move |message| counter.records(&topic, &message.records)).boxed())
+        let messages = messages.inspect_ok(move |message| counter.records(&topic, &message.records)).boxed();
+        Ok(match decoding {
+            Some(decoding) => self.decoded_stream(caller, Arc::new(decoding.into()), messages),
+            None => messages,
+        })
     }
 
     /// Follows a topic for a front end that sends only some of the records to its client.
@@ -70,10 +99,12 @@ impl Operations {
         // The stream's deadline does not shorten its calls to the coordinator.
         let member = Caller { deadline: None, ..caller.clone() };
         let groups = Arc::clone(&self.groups);
+        let decoding = StreamDecoding::default();
+        let inbound = take_from_member(inbound, Arc::clone(&decoding));
         let messages = check_member(caller.access.clone(), inbound, move |checked| {
             groups.subscribe(member, checked.boxed())
         });
-        self.measure_reads(&caller, messages.boxed())
+        self.decoded_stream(&caller, decoding, self.measure_reads(&caller, messages.boxed()))
     }
 
     /// Serves one worker of a queue.
@@ -83,7 +114,10 @@ impl Operations {
         inbound: MessageStream<v1::WorkRequest>,
     ) -> MessageStream<v1::WorkResponse> {
         let worker = Caller { deadline: None, ..caller.clone() };
-        self.measure_reads(&caller, Arc::clone(&self.queues).work(worker, inbound, CheckedRequest::check))
+        let decoding = StreamDecoding::default();
+        let inbound = take_from_worker(inbound, Arc::clone(&decoding));
+        let messages = Arc::clone(&self.queues).work(worker, inbound, CheckedRequest::check);
+        self.decoded_stream(&caller, decoding, self.measure_reads(&caller, messages))
     }
 
     /// Follows the changes of brokers and topics.

@@ -63,6 +63,7 @@ impl Link {
             topics: config.topics.clone(),
             client_id: client.config().client_id.clone(),
             lock_ms: config.lock.map(|lock| lock.as_millis() as u32),
+            decoding: None,
         };
         let (requests, queue) = mpsc::unbounded_channel();
         let _ = requests.send(proto::WorkRequest { start: Some(start), ..Default::default() });

@@ -53,6 +53,7 @@ pub(crate) async fn receive(
         max_wait_ms: millis(&mut query, "wait")?.or(Some(DEFAULT_WAIT_MS)),
         lock_ms: millis(&mut query, "lock")?,
         max_bytes: None,
+        decoding: None,
     };
     let decoding = Decoding::parse(&mut query)?;
     query.finish()?;

@@ -124,6 +124,7 @@ impl Worker {
         // The broker reads the records of a large request before their locks are durable.
         let is_small = self.has_faults() && self.dice.chance(85);
         let request = proto::ReceiveRequest {
+            decoding: None,
             group_id: self.plan.name.to_owned(),
             topics: self.plan.topics.clone(),
             max_records: Some(if is_small { self.dice.between(1, 60) as u32 } else { 500 }),

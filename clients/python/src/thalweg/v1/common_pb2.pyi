@@ -112,6 +112,12 @@ class IsolationLevel(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ISOLATION_LEVEL_UNSPECIFIED: _ClassVar[IsolationLevel]
     ISOLATION_LEVEL_READ_UNCOMMITTED: _ClassVar[IsolationLevel]
     ISOLATION_LEVEL_READ_COMMITTED: _ClassVar[IsolationLevel]
+
+class DataForm(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    DATA_FORM_UNSPECIFIED: _ClassVar[DataForm]
+    DATA_FORM_PAYLOAD: _ClassVar[DataForm]
+    DATA_FORM_JSON: _ClassVar[DataForm]
 ERROR_CODE_UNSPECIFIED: ErrorCode
 ERROR_CODE_INTERNAL: ErrorCode
 ERROR_CODE_INVALID_REQUEST: ErrorCode
@@ -203,6 +209,9 @@ ROUTING_ANY_RECENT_BROKER: Routing
 ISOLATION_LEVEL_UNSPECIFIED: IsolationLevel
 ISOLATION_LEVEL_READ_UNCOMMITTED: IsolationLevel
 ISOLATION_LEVEL_READ_COMMITTED: IsolationLevel
+DATA_FORM_UNSPECIFIED: DataForm
+DATA_FORM_PAYLOAD: DataForm
+DATA_FORM_JSON: DataForm
 
 class Error(_message.Message):
     __slots__ = ("code", "message", "field", "retriable", "not_leader", "offset_range", "coordinator", "record_index", "end_offset", "may_fit_later")
@@ -283,20 +292,56 @@ class Header(_message.Message):
     def __init__(self, key: _Optional[str] = ..., value: _Optional[bytes] = ..., raw_key: _Optional[bytes] = ...) -> None: ...
 
 class Record(_message.Message):
-    __slots__ = ("key", "value", "headers", "timestamp_ms", "offset", "timestamp_type")
+    __slots__ = ("key", "value", "headers", "timestamp_ms", "offset", "timestamp_type", "key_schema", "value_schema")
     KEY_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     HEADERS_FIELD_NUMBER: _ClassVar[int]
     TIMESTAMP_MS_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     TIMESTAMP_TYPE_FIELD_NUMBER: _ClassVar[int]
+    KEY_SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    VALUE_SCHEMA_FIELD_NUMBER: _ClassVar[int]
     key: bytes
     value: bytes
     headers: _containers.RepeatedCompositeFieldContainer[Header]
     timestamp_ms: int
     offset: int
     timestamp_type: TimestampType
-    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., timestamp_ms: _Optional[int] = ..., offset: _Optional[int] = ..., timestamp_type: _Optional[_Union[TimestampType, str]] = ...) -> None: ...
+    key_schema: DataSchema
+    value_schema: DataSchema
+    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., timestamp_ms: _Optional[int] = ..., offset: _Optional[int] = ..., timestamp_type: _Optional[_Union[TimestampType, str]] = ..., key_schema: _Optional[_Union[DataSchema, _Mapping]] = ..., value_schema: _Optional[_Union[DataSchema, _Mapping]] = ...) -> None: ...
+
+class Encoding(_message.Message):
+    __slots__ = ("form", "subject", "version", "message")
+    FORM_FIELD_NUMBER: _ClassVar[int]
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    form: DataForm
+    subject: str
+    version: int
+    message: str
+    def __init__(self, form: _Optional[_Union[DataForm, str]] = ..., subject: _Optional[str] = ..., version: _Optional[int] = ..., message: _Optional[str] = ...) -> None: ...
+
+class Decoding(_message.Message):
+    __slots__ = ("key", "value", "iso_times")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    ISO_TIMES_FIELD_NUMBER: _ClassVar[int]
+    key: DataForm
+    value: DataForm
+    iso_times: bool
+    def __init__(self, key: _Optional[_Union[DataForm, str]] = ..., value: _Optional[_Union[DataForm, str]] = ..., iso_times: _Optional[bool] = ...) -> None: ...
+
+class DataSchema(_message.Message):
+    __slots__ = ("id", "message", "problem")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    message: str
+    problem: str
+    def __init__(self, id: _Optional[int] = ..., message: _Optional[str] = ..., problem: _Optional[str] = ...) -> None: ...
 
 class RecordSet(_message.Message):
     __slots__ = ("records",)

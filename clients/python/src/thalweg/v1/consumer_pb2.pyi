@@ -62,7 +62,7 @@ RECORD_OUTCOME_ABORTED: RecordOutcome
 RECORD_OUTCOME_PENDING: RecordOutcome
 
 class FetchRequest(_message.Message):
-    __slots__ = ("partitions", "min_bytes", "max_wait_ms", "max_bytes", "isolation_level", "format", "routing", "rack", "with_redriven_jobs", "filter")
+    __slots__ = ("partitions", "min_bytes", "max_wait_ms", "max_bytes", "isolation_level", "format", "routing", "rack", "with_redriven_jobs", "filter", "decoding")
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     MIN_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
@@ -73,6 +73,7 @@ class FetchRequest(_message.Message):
     RACK_FIELD_NUMBER: _ClassVar[int]
     WITH_REDRIVEN_JOBS_FIELD_NUMBER: _ClassVar[int]
     FILTER_FIELD_NUMBER: _ClassVar[int]
+    DECODING_FIELD_NUMBER: _ClassVar[int]
     partitions: _containers.RepeatedCompositeFieldContainer[FetchPartition]
     min_bytes: int
     max_wait_ms: int
@@ -83,7 +84,8 @@ class FetchRequest(_message.Message):
     rack: str
     with_redriven_jobs: bool
     filter: str
-    def __init__(self, partitions: _Optional[_Iterable[_Union[FetchPartition, _Mapping]]] = ..., min_bytes: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., max_bytes: _Optional[int] = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., format: _Optional[_Union[RecordFormat, str]] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ..., rack: _Optional[str] = ..., with_redriven_jobs: _Optional[bool] = ..., filter: _Optional[str] = ...) -> None: ...
+    decoding: _common_pb2.Decoding
+    def __init__(self, partitions: _Optional[_Iterable[_Union[FetchPartition, _Mapping]]] = ..., min_bytes: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., max_bytes: _Optional[int] = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., format: _Optional[_Union[RecordFormat, str]] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ..., rack: _Optional[str] = ..., with_redriven_jobs: _Optional[bool] = ..., filter: _Optional[str] = ..., decoding: _Optional[_Union[_common_pb2.Decoding, _Mapping]] = ...) -> None: ...
 
 class FetchPartition(_message.Message):
     __slots__ = ("topic", "partition", "offset", "max_bytes", "current_leader_epoch", "last_leader_epoch", "topic_id", "accepts_follower")
@@ -238,7 +240,7 @@ class FetchStreamResponse(_message.Message):
     def __init__(self, data: _Optional[_Union[PartitionData, _Mapping]] = ...) -> None: ...
 
 class TailRequest(_message.Message):
-    __slots__ = ("topic", "partitions", "start", "offset", "timestamp_ms", "max_records", "until_end", "isolation_level", "position", "report_position", "filter", "decode", "iso_times")
+    __slots__ = ("topic", "partitions", "start", "offset", "timestamp_ms", "max_records", "until_end", "isolation_level", "position", "report_position", "filter", "decode", "iso_times", "decoding")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     START_FIELD_NUMBER: _ClassVar[int]
@@ -252,6 +254,7 @@ class TailRequest(_message.Message):
     FILTER_FIELD_NUMBER: _ClassVar[int]
     DECODE_FIELD_NUMBER: _ClassVar[int]
     ISO_TIMES_FIELD_NUMBER: _ClassVar[int]
+    DECODING_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partitions: _containers.RepeatedScalarFieldContainer[int]
     start: TailStart
@@ -265,7 +268,8 @@ class TailRequest(_message.Message):
     filter: str
     decode: bool
     iso_times: bool
-    def __init__(self, topic: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., start: _Optional[_Union[TailStart, str]] = ..., offset: _Optional[int] = ..., timestamp_ms: _Optional[int] = ..., max_records: _Optional[int] = ..., until_end: _Optional[bool] = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., position: _Optional[_Union[TailPosition, _Mapping]] = ..., report_position: _Optional[bool] = ..., filter: _Optional[str] = ..., decode: _Optional[bool] = ..., iso_times: _Optional[bool] = ...) -> None: ...
+    decoding: _common_pb2.Decoding
+    def __init__(self, topic: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., start: _Optional[_Union[TailStart, str]] = ..., offset: _Optional[int] = ..., timestamp_ms: _Optional[int] = ..., max_records: _Optional[int] = ..., until_end: _Optional[bool] = ..., isolation_level: _Optional[_Union[_common_pb2.IsolationLevel, str]] = ..., position: _Optional[_Union[TailPosition, _Mapping]] = ..., report_position: _Optional[bool] = ..., filter: _Optional[str] = ..., decode: _Optional[bool] = ..., iso_times: _Optional[bool] = ..., decoding: _Optional[_Union[_common_pb2.Decoding, _Mapping]] = ...) -> None: ...
 
 class TailPosition(_message.Message):
     __slots__ = ("offsets", "topic_id")

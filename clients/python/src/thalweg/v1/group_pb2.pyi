@@ -115,14 +115,16 @@ class SubscribeRequest(_message.Message):
     def __init__(self, start: _Optional[_Union[SubscribeStart, _Mapping]] = ..., credit: _Optional[_Union[_consumer_pb2.FetchStreamCredit, _Mapping]] = ..., commit: _Optional[_Union[SubscribeCommit, _Mapping]] = ..., revoked: _Optional[_Union[SubscribeRevoked, _Mapping]] = ..., seek: _Optional[_Union[SubscribeSeek, _Mapping]] = ..., pause: _Optional[_Union[SubscribePause, _Mapping]] = ..., resume: _Optional[_Union[SubscribeResume, _Mapping]] = ..., subscription: _Optional[_Union[GroupSubscription, _Mapping]] = ..., alive: _Optional[_Union[SubscribeAlive, _Mapping]] = ..., dealt_with: _Optional[int] = ...) -> None: ...
 
 class SubscribeStart(_message.Message):
-    __slots__ = ("options", "max_chunk_bytes", "revoke_timeout_ms")
+    __slots__ = ("options", "max_chunk_bytes", "revoke_timeout_ms", "decoding")
     OPTIONS_FIELD_NUMBER: _ClassVar[int]
     MAX_CHUNK_BYTES_FIELD_NUMBER: _ClassVar[int]
     REVOKE_TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    DECODING_FIELD_NUMBER: _ClassVar[int]
     options: MemberOptions
     max_chunk_bytes: int
     revoke_timeout_ms: int
-    def __init__(self, options: _Optional[_Union[MemberOptions, _Mapping]] = ..., max_chunk_bytes: _Optional[int] = ..., revoke_timeout_ms: _Optional[int] = ...) -> None: ...
+    decoding: _common_pb2.Decoding
+    def __init__(self, options: _Optional[_Union[MemberOptions, _Mapping]] = ..., max_chunk_bytes: _Optional[int] = ..., revoke_timeout_ms: _Optional[int] = ..., decoding: _Optional[_Union[_common_pb2.Decoding, _Mapping]] = ...) -> None: ...
 
 class SubscribeCommit(_message.Message):
     __slots__ = ("commit_id", "offsets", "member_epoch")
@@ -275,7 +277,7 @@ class JoinResponse(_message.Message):
     def __init__(self, member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., cursor: _Optional[bytes] = ...) -> None: ...
 
 class PollRequest(_message.Message):
-    __slots__ = ("group_id", "member_id", "cursor", "max_records", "min_bytes", "max_wait_ms", "max_bytes", "seek", "paused", "subscription")
+    __slots__ = ("group_id", "member_id", "cursor", "max_records", "min_bytes", "max_wait_ms", "max_bytes", "seek", "paused", "subscription", "decoding")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     CURSOR_FIELD_NUMBER: _ClassVar[int]
@@ -286,6 +288,7 @@ class PollRequest(_message.Message):
     SEEK_FIELD_NUMBER: _ClassVar[int]
     PAUSED_FIELD_NUMBER: _ClassVar[int]
     SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
+    DECODING_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     member_id: str
     cursor: bytes
@@ -296,7 +299,8 @@ class PollRequest(_message.Message):
     seek: _containers.RepeatedCompositeFieldContainer[PartitionPosition]
     paused: _containers.RepeatedCompositeFieldContainer[TopicPartitions]
     subscription: GroupSubscription
-    def __init__(self, group_id: _Optional[str] = ..., member_id: _Optional[str] = ..., cursor: _Optional[bytes] = ..., max_records: _Optional[int] = ..., min_bytes: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., max_bytes: _Optional[int] = ..., seek: _Optional[_Iterable[_Union[PartitionPosition, _Mapping]]] = ..., paused: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., subscription: _Optional[_Union[GroupSubscription, _Mapping]] = ...) -> None: ...
+    decoding: _common_pb2.Decoding
+    def __init__(self, group_id: _Optional[str] = ..., member_id: _Optional[str] = ..., cursor: _Optional[bytes] = ..., max_records: _Optional[int] = ..., min_bytes: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., max_bytes: _Optional[int] = ..., seek: _Optional[_Iterable[_Union[PartitionPosition, _Mapping]]] = ..., paused: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., subscription: _Optional[_Union[GroupSubscription, _Mapping]] = ..., decoding: _Optional[_Union[_common_pb2.Decoding, _Mapping]] = ...) -> None: ...
 
 class PollResponse(_message.Message):
     __slots__ = ("partitions", "cursor", "member_epoch", "assigned", "revoking", "lost", "partition_count", "skipped")

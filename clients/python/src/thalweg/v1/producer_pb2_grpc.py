@@ -70,8 +70,8 @@ class ProducerServiceServicer:
     def ProduceStream(self, request_iterator, context):
         """Like Produce, but pipelined: the server appends the requests in the order in which they are sent, and
         answers in the same order. The server's first message is `opened`. A failed request does not end the
-        stream, with one exception: after a request that is larger than max_request_bytes, the server cannot read
-        the next ones. When the client half-closes, the server answers the open requests and ends the stream with
+        stream, unless it is larger than max_request_bytes, or its `key_encoding` or `value_encoding` fails.
+        When the client half-closes, the server answers the open requests and ends the stream with
         OK.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)

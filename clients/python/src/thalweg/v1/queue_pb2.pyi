@@ -38,16 +38,18 @@ class WorkRequest(_message.Message):
     def __init__(self, start: _Optional[_Union[WorkStart, _Mapping]] = ..., credit: _Optional[int] = ..., settlements: _Optional[_Iterable[_Union[Settlement, _Mapping]]] = ..., settle_id: _Optional[int] = ...) -> None: ...
 
 class WorkStart(_message.Message):
-    __slots__ = ("group_id", "topics", "client_id", "lock_ms")
+    __slots__ = ("group_id", "topics", "client_id", "lock_ms", "decoding")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     TOPICS_FIELD_NUMBER: _ClassVar[int]
     CLIENT_ID_FIELD_NUMBER: _ClassVar[int]
     LOCK_MS_FIELD_NUMBER: _ClassVar[int]
+    DECODING_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     topics: _containers.RepeatedScalarFieldContainer[str]
     client_id: str
     lock_ms: int
-    def __init__(self, group_id: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., client_id: _Optional[str] = ..., lock_ms: _Optional[int] = ...) -> None: ...
+    decoding: _common_pb2.Decoding
+    def __init__(self, group_id: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., client_id: _Optional[str] = ..., lock_ms: _Optional[int] = ..., decoding: _Optional[_Union[_common_pb2.Decoding, _Mapping]] = ...) -> None: ...
 
 class WorkResponse(_message.Message):
     __slots__ = ("started", "delivered", "settled")
@@ -132,20 +134,22 @@ class SettleFailure(_message.Message):
     def __init__(self, index: _Optional[int] = ..., error: _Optional[_Union[_common_pb2.Error, _Mapping]] = ...) -> None: ...
 
 class ReceiveRequest(_message.Message):
-    __slots__ = ("group_id", "topics", "max_records", "max_bytes", "max_wait_ms", "lock_ms")
+    __slots__ = ("group_id", "topics", "max_records", "max_bytes", "max_wait_ms", "lock_ms", "decoding")
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     TOPICS_FIELD_NUMBER: _ClassVar[int]
     MAX_RECORDS_FIELD_NUMBER: _ClassVar[int]
     MAX_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     LOCK_MS_FIELD_NUMBER: _ClassVar[int]
+    DECODING_FIELD_NUMBER: _ClassVar[int]
     group_id: str
     topics: _containers.RepeatedScalarFieldContainer[str]
     max_records: int
     max_bytes: int
     max_wait_ms: int
     lock_ms: int
-    def __init__(self, group_id: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., lock_ms: _Optional[int] = ...) -> None: ...
+    decoding: _common_pb2.Decoding
+    def __init__(self, group_id: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., lock_ms: _Optional[int] = ..., decoding: _Optional[_Union[_common_pb2.Decoding, _Mapping]] = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
     __slots__ = ("deliveries",)

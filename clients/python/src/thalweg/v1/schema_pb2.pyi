@@ -350,18 +350,20 @@ class DataOrigin(_message.Message):
     def __init__(self, schema_id: _Optional[int] = ..., schema_guid: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
 
 class EncodeValuesRequest(_message.Message):
-    __slots__ = ("subject", "version", "message", "json", "origins")
+    __slots__ = ("subject", "version", "message", "json", "origins", "payloads")
     SUBJECT_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     JSON_FIELD_NUMBER: _ClassVar[int]
     ORIGINS_FIELD_NUMBER: _ClassVar[int]
+    PAYLOADS_FIELD_NUMBER: _ClassVar[int]
     subject: str
     version: int
     message: str
     json: _containers.RepeatedScalarFieldContainer[bytes]
     origins: _containers.RepeatedCompositeFieldContainer[DataOrigin]
-    def __init__(self, subject: _Optional[str] = ..., version: _Optional[int] = ..., message: _Optional[str] = ..., json: _Optional[_Iterable[bytes]] = ..., origins: _Optional[_Iterable[_Union[DataOrigin, _Mapping]]] = ...) -> None: ...
+    payloads: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, subject: _Optional[str] = ..., version: _Optional[int] = ..., message: _Optional[str] = ..., json: _Optional[_Iterable[bytes]] = ..., origins: _Optional[_Iterable[_Union[DataOrigin, _Mapping]]] = ..., payloads: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class EncodeValuesResponse(_message.Message):
     __slots__ = ("values", "id", "version", "used_origins")

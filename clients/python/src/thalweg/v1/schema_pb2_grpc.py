@@ -195,7 +195,7 @@ class SchemaServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def EncodeValues(self, request, context):
-        """Turns JSON into keys or values that name a schema of a subject.
+        """Turns JSON or payloads into keys or values that name a schema of a subject.
         Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_RECORD.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)

@@ -128,6 +128,7 @@ fn fetch_request(request: ReadRequest, max_fetch_bytes: usize) -> v1::FetchReque
         rack: String::new(),
         with_redriven_jobs: request.with_redriven_jobs,
         filter: String::new(),
+        decoding: None,
     }
 }
 

@@ -279,6 +279,7 @@ impl<'a> Round<'a> {
             format: self.request.format,
             with_redriven_jobs: self.request.with_redriven_jobs,
             filter: String::new(),
+            decoding: None,
             rack: self.logs.local.config.rack.clone().unwrap_or_default(),
         }
     }

@@ -115,6 +115,8 @@ pub fn to_proto(
         timestamp_ms: Some(record.timestamp.as_millis()),
         offset: record.offset.get(),
         timestamp_type: timestamp_type(batch.attributes.timestamp_type()) as i32,
+        key_schema: None,
+        value_schema: None,
     }
 }
 

@@ -191,6 +191,8 @@ fn to_proto(place: Place, StoredRecord { message, headers, stored }: &StoredReco
         timestamp_ms: Some(message.timestamp.as_millis()),
         offset: place.offset.get(),
         timestamp_type: v1::TimestampType::CreateTime as i32,
+        key_schema: None,
+        value_schema: None,
     };
     v1::DelayedRecord {
         id: message.id.to_owned(),

@@ -10,6 +10,7 @@
 mod backup;
 mod copies;
 mod filters;
+mod forms;
 mod long_change;
 mod mirror;
 mod records;

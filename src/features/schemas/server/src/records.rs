@@ -20,7 +20,7 @@ const REGISTRY_WAIT: Duration = Duration::from_secs(5);
 /// How long the copy's latest version of a subject counts while no coordinator answers.
 const LATEST_FOR: Duration = Duration::from_secs(600);
 /// A response ends with the record that reaches this many bytes.
-const PAGE_BYTES: usize = 2 << 20;
+pub(crate) const PAGE_BYTES: usize = 2 << 20;
 
 impl Schemas {
     /// Serves DecodeRecords.

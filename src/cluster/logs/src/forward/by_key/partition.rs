@@ -186,6 +186,8 @@ fn copy_of(record: &v1::Record) -> v1::Record {
         key: record.key.as_deref().map(Bytes::copy_from_slice),
         value: record.value.as_deref().map(Bytes::copy_from_slice),
         headers: headers.map(|one| v1::Header::new(one.key, one.value.map(Bytes::copy_from_slice))).collect(),
+        key_schema: None,
+        value_schema: None,
         ..*record
     }
 }

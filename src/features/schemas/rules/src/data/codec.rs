@@ -82,6 +82,17 @@ impl Codec {
         }
     }
 
+    /// The data without the name of its schema, and for Protobuf the [label](message_label) of its message.
+    pub(super) fn payload<'d>(
+        &self,
+        data: &Framed<'d>,
+        steps: &mut Steps,
+    ) -> Result<(&'d [u8], Option<String>), Fault> {
+        let Codec::Protobuf(codec) = self else { return Ok((data.payload(), None)) };
+        let (message, payload) = message_of(codec, data, steps)?;
+        Ok((payload, Some(message_label(codec, message, data, steps))))
+    }
+
     /// The full name of the data's type, as a subject has it.
     pub(super) fn record_name(&self, data: &Framed<'_>, steps: &mut Steps) -> Result<&str, Fault> {
         match self {

@@ -1,4 +1,4 @@
-//! [`Encoder`]: turns JSON into keys or values that name a schema.
+//! [`Encoder`]: turns JSON or payloads into keys or values that name a schema.
 
 use super::codec::{Codec, parse_message_label};
 use super::codecs::Codecs;
@@ -47,6 +47,9 @@ impl Encoder<'_> {
         request: &v1::EncodeValuesRequest,
         rights: &dyn Rights,
     ) -> Result<v1::EncodeValuesResponse, ApiError> {
+        if !request.payloads.is_empty() && !request.json.is_empty() {
+            return Err(ApiError::invalid("payloads", "give JSON or payloads, not both"));
+        }
         let used_origins = !request.origins.is_empty();
         if used_origins && request.origins.len() != request.json.len() {
             return Err(ApiError::invalid("origins", "give one origin for each text, or none"));
@@ -58,14 +61,17 @@ impl Encoder<'_> {
     fn encode_page(mut self) -> Result<v1::EncodeValuesResponse, ApiError> {
         let request = self.request;
         let no_origin = v1::DataOrigin::default();
-        if request.json.is_empty() {
+        let has_payloads = !request.payloads.is_empty();
+        let (inputs, field) =
+            if has_payloads { (&request.payloads, "payloads") } else { (&request.json, "json") };
+        if inputs.is_empty() {
             // The answer still tells the version.
             self.target(0, &no_origin)?;
         }
         let mut targets = HashMap::new();
         let mut bytes = 0;
-        for (index, json) in request.json.iter().enumerate() {
-            if request.origins.is_empty() && is_line_with_origin(json) {
+        for (index, input) in inputs.iter().enumerate() {
+            if !has_payloads && request.origins.is_empty() && is_line_with_origin(input) {
                 let why =
                     "it is a whole decoded record of a newer version; upgrade the program that writes it";
                 return Err(ApiError::of_record(index, why).with_field("json"));
@@ -75,10 +81,13 @@ impl Encoder<'_> {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(new) => new.insert(self.target(index, origin)?),
             };
-            let value = self.turn.run(json.len(), |steps| target.encode(json, steps)).map_err(|fault| {
-                let why = format!("the JSON does not fit {}: {fault}", target.label);
-                ApiError::of_record(index, &why).with_field("json")
-            })?;
+            let encode = if has_payloads { Target::with_prefix } else { Target::encode };
+            let value =
+                self.turn.run(input.len(), |steps| encode(target, input, steps)).map_err(|fault| {
+                    let form = if has_payloads { "payload" } else { "JSON" };
+                    let why = format!("the {form} does not fit {}: {fault}", target.label);
+                    ApiError::of_record(index, &why).with_field(field)
+                })?;
             bytes += size_of::<Bytes>() + value.len();
             self.response.values.push(value);
             if bytes >= PAGE_BYTES || targets.len() == PAGE_ORIGINS || self.turn.is_over() {
@@ -101,6 +110,9 @@ impl Encoder<'_> {
         };
         self.registry.check_references_of(id, self.rights)?;
         let codec = self.codecs.prepare(self.registry, id, &mut self.turn)?;
+        if !self.request.payloads.is_empty() {
+            self.check_type_is_named(&codec)?;
+        }
         let (message, prefix) = match &*codec {
             Codec::Protobuf(file) => {
                 let (number, indexes) = self.message(index, origin, file)?;
@@ -110,6 +122,22 @@ impl Encoder<'_> {
             _ => return Err(ApiError::invalid("message", "only a schema in Protobuf has messages")),
         };
         Ok(Target { codec, message, prefix, label })
+    }
+
+    /// A payload does not tell its type, and can fit another one by chance.
+    fn check_type_is_named(&self, codec: &Codec) -> Result<(), ApiError> {
+        match codec {
+            Codec::Avro(_) if self.request.version.is_none_or(|version| version < 0) => {
+                Err(ApiError::invalid(
+                    "version",
+                    "an Avro payload needs the version with which it was written; RegisterSchema and FindSchema return it",
+                ))
+            }
+            Codec::Protobuf(file) if self.request.message.is_empty() && !file.has_one_message() => Err(
+                ApiError::invalid("message", "the schema has several messages; name that of the payloads"),
+            ),
+            _ => Ok(()),
+        }
     }
 
     fn requested_version(&self) -> Result<v1::SchemaVersion, ApiError> {
@@ -203,6 +231,16 @@ fn names_schema(origin: &v1::DataOrigin) -> bool {
 }
 
 impl Target {
+    /// Checks a payload, and puts the schema's id before it.
+    fn with_prefix(&self, payload: &[u8], steps: &mut Steps) -> Result<Bytes, Fault> {
+        match &*self.codec {
+            Codec::Avro(codec) => codec.check(payload, steps)?,
+            Codec::Protobuf(codec) => codec.check(self.message, payload, steps)?,
+            Codec::Json(_) => return self.encode(payload, steps),
+        }
+        Ok([&self.prefix, payload].concat().into())
+    }
+
     fn encode(&self, json: &[u8], steps: &mut Steps) -> Result<Bytes, Fault> {
         let mut out = self.prefix.clone();
         let text =

@@ -2,6 +2,7 @@
 
 mod codec;
 mod codecs;
+mod convert;
 mod encoder;
 mod fault;
 mod framing;

@@ -168,7 +168,11 @@ impl<'a> RecordReader<'a> {
         }
     }
 
-    fn readable(&mut self, rights: &dyn Rights, name: SchemaName) -> Result<(i32, Arc<Codec>), String> {
+    pub(super) fn readable(
+        &mut self,
+        rights: &dyn Rights,
+        name: SchemaName,
+    ) -> Result<(i32, Arc<Codec>), String> {
         if let Some(known) = self.readable.get(&name) {
             return known.clone();
         }

@@ -79,7 +79,10 @@ impl RecordReader<'_> {
         self.validation.inspected = None;
         let checked = match Framed::of(part, data, headers) {
             Some(framed) => self.check_framed(topic, rule, part, &framed),
-            None => Err(Refusal::Invalid(NO_SCHEMA.to_owned())),
+            None => Err(Refusal::Invalid(format!(
+                "{NO_SCHEMA}; use a serializer for schemas, or let the broker add the id: with {part}_encoding over \
+                 gRPC, or with the options to encode of HTTP and `thalweg produce`"
+            ))),
         };
         // Running out of steps can also change which message a check takes the data for.
         if self.validation.quick_steps.as_ref().is_some_and(|steps| steps.is_exceeded) {

@@ -1,0 +1,179 @@
+//! Serves the `decoding` of reads. The broker that the client calls does it, and reads the stored form.
+
+use super::{Answer, Operations};
+use crate::access::Caller;
+use futures_util::future::{Either, ready};
+use futures_util::{StreamExt, TryStreamExt};
+use std::sync::{Arc, OnceLock};
+use thalweg_cluster_logs::stream::MessageStream;
+use thalweg_proto::v1::partition_data::Data;
+use thalweg_proto::v1::subscribe_request::Command;
+use thalweg_proto::{ApiError, v1};
+use tonic_prost::prost::Message;
+
+/// The default size of the stored records in a response with JSON, which is several times as large.
+const DEFAULT_BYTES_FOR_JSON: u32 = 256 << 10;
+
+/// The decoding of a stream, which its first request names.
+pub(super) type StreamDecoding = Arc<OnceLock<v1::Decoding>>;
+
+/// Takes the decoding out of a request, so that no other broker applies it too. `max_bytes` is the request's limit for
+/// the size of a response.
+pub(super) fn take_decoding(
+    field: &mut Option<v1::Decoding>,
+    max_bytes: &mut Option<u32>,
+) -> Result<Option<v1::Decoding>, ApiError> {
+    let Some(decoding) = field.take().filter(|decoding| *decoding != v1::Decoding::default()) else {
+        return Ok(None);
+    };
+    if [decoding.key, decoding.value].into_iter().any(|form| v1::DataForm::try_from(form).is_err()) {
+        return Err(ApiError::invalid("decoding", "this broker does not know the form"));
+    }
+    if [decoding.key(), decoding.value()].contains(&v1::DataForm::Json) {
+        max_bytes.get_or_insert(DEFAULT_BYTES_FOR_JSON);
+    } else if decoding.iso_times {
+        return Err(ApiError::invalid("decoding.iso_times", "it has no effect without JSON"));
+    }
+    Ok(Some(decoding))
+}
+
+/// Takes the decoding out of a member's requests.
+pub(super) fn take_from_member(
+    requests: MessageStream<v1::SubscribeRequest>,
+    taken: StreamDecoding,
+) -> MessageStream<v1::SubscribeRequest> {
+    let take = move |mut request: v1::SubscribeRequest| -> Result<_, ApiError> {
+        match &mut request.command {
+            Some(Command::Start(start)) => {
+                if let Some(decoding) = take_decoding(&mut start.decoding, &mut start.max_chunk_bytes)? {
+                    taken.get_or_init(|| decoding);
+                }
+            }
+            // The member would give back fewer bytes than the stored records have used, and stall.
+            Some(Command::Credit(credit)) if credit.bytes > 0 && taken.get().is_some() => {
+                return Err(ApiError::invalid(
+                    "credit.bytes",
+                    "with a decoding, let the credit count records",
+                ));
+            }
+            _ => {}
+        }
+        Ok(request)
+    };
+    requests.map(move |request| Ok(take(request?)?)).boxed()
+}
+
+/// Takes the decoding out of a worker's requests.
+pub(super) fn take_from_worker(
+    requests: MessageStream<v1::WorkRequest>,
+    taken: StreamDecoding,
+) -> MessageStream<v1::WorkRequest> {
+    let take = move |mut request: v1::WorkRequest| -> Result<_, ApiError> {
+        if let Some(start) = &mut request.start
+            && let Some(decoding) = take_decoding(&mut start.decoding, &mut None)?
+        {
+            taken.get_or_init(|| decoding);
+        }
+        Ok(request)
+    };
+    requests.map(move |request| Ok(take(request?)?)).boxed()
+}
+
+impl Operations {
+    /// Decodes the records of an answer, if its request has asked for that.
+    pub(super) async fn decoded<T: WithRecords>(
+        &self,
+        caller: &Caller,
+        decoding: Option<v1::Decoding>,
+        mut answer: Answer<T>,
+    ) -> Result<Answer<T>, ApiError> {
+        if let Some(decoding) = decoding {
+            self.schemas.decode_read(caller, decoding, answer.message.records()?).await?;
+            answer.charge = Some(self.charge_answer(answer.message.encoded_len()));
+        }
+        Ok(answer)
+    }
+
+    /// The same for each message of a stream.
+    pub(super) fn decoded_stream<T: WithRecords>(
+        &self,
+        caller: &Caller,
+        decoding: StreamDecoding,
+        messages: MessageStream<T>,
+    ) -> MessageStream<T> {
+        let shared = Arc::new((Arc::clone(&self.schemas), Caller { deadline: None, ..caller.clone() }));
+        let decode = move |mut message: T| {
+            let Some(decoding) = decoding.get().copied() else { return Either::Left(ready(Ok(message))) };
+            let shared = Arc::clone(&shared);
+            Either::Right(Box::pin(async move {
+                let (schemas, caller) = &*shared;
+                schemas.decode_read(caller, decoding, message.records()?).await?;
+                Ok(message)
+            }))
+        };
+        messages.and_then(decode).boxed()
+    }
+}
+
+/// A response that can have records.
+pub(super) trait WithRecords: Message + 'static {
+    /// Fails if it has encoded batches.
+    fn records(&mut self) -> Result<Vec<&mut v1::Record>, ApiError>;
+}
+
+fn of_partitions(partitions: &mut [v1::PartitionData]) -> Result<Vec<&mut v1::Record>, ApiError> {
+    let mut records = Vec::new();
+    for data in partitions.iter_mut().filter_map(|partition| partition.data.as_mut()) {
+        match data {
+            Data::Records(set) => records.extend(&mut set.records),
+            Data::RecordBatches(_) => return Err(ApiError::invalid("decoding", "it needs plain records")),
+        }
+    }
+    Ok(records)
+}
+
+fn of_jobs(deliveries: &mut [v1::Delivery]) -> Vec<&mut v1::Record> {
+    deliveries.iter_mut().flat_map(|delivery| &mut delivery.records).collect()
+}
+
+impl WithRecords for v1::FetchResponse {
+    fn records(&mut self) -> Result<Vec<&mut v1::Record>, ApiError> {
+        of_partitions(&mut self.partitions)
+    }
+}
+
+impl WithRecords for v1::PollResponse {
+    fn records(&mut self) -> Result<Vec<&mut v1::Record>, ApiError> {
+        of_partitions(&mut self.partitions)
+    }
+}
+
+impl WithRecords for v1::ReceiveResponse {
+    fn records(&mut self) -> Result<Vec<&mut v1::Record>, ApiError> {
+        Ok(of_jobs(&mut self.deliveries))
+    }
+}
+
+impl WithRecords for v1::TailResponse {
+    fn records(&mut self) -> Result<Vec<&mut v1::Record>, ApiError> {
+        Ok(self.records.iter_mut().collect())
+    }
+}
+
+impl WithRecords for v1::SubscribeResponse {
+    fn records(&mut self) -> Result<Vec<&mut v1::Record>, ApiError> {
+        match &mut self.event {
+            Some(v1::subscribe_response::Event::Records(data)) => of_partitions(std::slice::from_mut(data)),
+            _ => Ok(Vec::new()),
+        }
+    }
+}
+
+impl WithRecords for v1::WorkResponse {
+    fn records(&mut self) -> Result<Vec<&mut v1::Record>, ApiError> {
+        match &mut self.event {
+            Some(v1::work_response::Event::Delivered(delivered)) => Ok(of_jobs(&mut delivered.deliveries)),
+            _ => Ok(Vec::new()),
+        }
+    }
+}
