@@ -60,8 +60,14 @@ class Avro(unittest.TestCase):
             write, read = avro(json.dumps(schema), [])
             self.assertEqual(repr(read(write(value))), repr(value))
 
-    def test_days_do_not_become_months(self) -> None:
-        duration = {"type": "fixed", "name": "D", "size": 12, "logicalType": "duration"}
+    def test_days_and_months_do_not_become_each_other(self) -> None:
+        plain = {"type": "fixed", "name": "D", "size": 12}
+        duration, month = {**plain, "logicalType": "duration"}, bytes([1] + [0] * 11)
+        write, read = avro(json.dumps(duration), [])
+        self.assertEqual(read(write(timedelta(days=45, seconds=1))), timedelta(days=45, seconds=1))
+        self.assertRaisesRegex(ValueError, "months", read, month)
+        self.assertRaisesRegex(ValueError, "months", resolved, duration, month, ["null", duration])
+        self.assertEqual(resolved(duration, month, plain), month)
         self.assertEqual(encode(duration, timedelta(days=45)), bytes([0, 0, 0, 0, 45, 0, 0, 0, 0, 0, 0, 0]))
 
     def test_values_and_defaults_have_the_logical_types_of_the_reader(self) -> None:

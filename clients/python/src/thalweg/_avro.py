@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Self
 
-from ._avro_scalars import exact_scalar
+from ._avro_scalars import DURATION, exact_scalar, read_duration
 
 _ENUM_DEFAULT = "thalweg-default"
 
@@ -16,6 +16,7 @@ class AvroCodec:
 
     def __init__(self, fastavro: Any, text: str, references: Iterable[str]) -> None:
         self._fastavro = fastavro
+        fastavro.read.LOGICAL_READERS[f"fixed-{DURATION}"] = read_duration
         self.named: dict[str, Any] = {}
         for used in references:
             self._parse(used)
@@ -69,7 +70,7 @@ class AvroCodec:
             hidden.append((stand_in, part["symbols"]))
             return {**part, "symbols": stand_in, "default": "A", _ENUM_DEFAULT: part.get("default")}
 
-        schema = json.loads(text, object_hook=hide_symbols)
+        schema = json.loads(text, object_hook=lambda part: hide_symbols(_with_own_duration(part)))
         parsed = self._fastavro.parse_schema(schema, self.named, _ignore_default_error=True)
         for stand_in, symbols in hidden:
             stand_in[:] = symbols
@@ -142,6 +143,11 @@ class AvroCodec:
             return bool(self._fastavro.validate({"value": value}, self._outer_of(schema), raise_errors=False))
         except ValueError:
             return False
+
+
+def _with_own_duration(part: dict[str, Any]) -> dict[str, Any]:
+    is_duration = part.get("type") == "fixed" and part.get("logicalType") == "duration"
+    return {**part, "logicalType": DURATION} if is_duration else part
 
 
 def _name(branch: Any) -> Any:

@@ -1,4 +1,4 @@
-"""Refuses the Avro values without parts that fastavro would store as other values."""
+"""Refuses the Avro values without parts that fastavro would store or read as other values."""
 
 import struct
 from datetime import date, datetime, time, timedelta
@@ -7,6 +7,8 @@ from typing import Any
 
 # A larger float may have lost digits.
 _MAX_SAFE_INTEGER = 2**53 - 1
+DURATION = "thalweg-duration"
+"""Replaces the logical type `duration`, because fastavro takes a month for 30 days."""
 
 
 def exact_scalar(value: object, schema: Any) -> object:
@@ -20,12 +22,20 @@ def exact_scalar(value: object, schema: Any) -> object:
         return int(value)
     if kind in ("bytes", "fixed") and logical == "decimal" and not isinstance(value, Decimal):
         raise ValueError(f"a decimal must be a decimal.Decimal, not {type(value).__name__}")
-    if logical == "duration" and isinstance(value, timedelta) and value >= timedelta():
-        # fastavro would write 30 days as a month.
+    if logical == DURATION and isinstance(value, timedelta) and value >= timedelta():
         return struct.pack("<III", 0, value.days, value.seconds * 1000 + value.microseconds // 1000)
     if isinstance(value, date | time):
         _check_time(value, logical)
     return value
+
+
+def read_duration(data: bytes, *_schemas: object) -> timedelta:
+    """Returns the value of a `DURATION`."""
+    months, days, milliseconds = struct.unpack("<III", data)
+    if months:
+        remedy = "to get its bytes, decode with your own schema, in which the type has no logicalType"
+        raise ValueError(f"a timedelta cannot hold a duration with months; {remedy}")
+    return timedelta(days=days, milliseconds=milliseconds)
 
 
 def _holds(kind: str, value: float) -> bool:
