@@ -201,9 +201,8 @@ impl TextEncoder {
 
     /// Makes later texts get this version.
     fn keep_version(&mut self, version: i32) -> Result<(), ApiError> {
-        let subject = &self.template.subject;
-        // The registry guards the subjects `TOPIC-key` itself.
-        if self.has_keys && self.template.version.is_none() && version > 1 && !subject.ends_with("-key") {
+        if self.has_keys && self.template.may_move_keys(version) {
+            let subject = &self.template.subject;
             let why = format!(
                 "subject {subject:?} has had several versions, and each puts a key into another partition; name that \
                  of the topic's keys with --key-schema-version, or over HTTP with key_schema_version"

@@ -639,6 +639,7 @@ const (
 	// As they are stored: the schema's id, and then the payload.
 	DataForm_DATA_FORM_UNSPECIFIED DataForm = 0
 	// Only the payload: the bytes that the library of Protobuf or Avro writes and parses, or the text for a JSON Schema.
+	// Parse Avro with the schema that the record names, because another version can read the bytes as other values.
 	DataForm_DATA_FORM_PAYLOAD DataForm = 1
 	// JSON in UTF-8, whatever the format of the schema is.
 	DataForm_DATA_FORM_JSON DataForm = 2

@@ -281,7 +281,7 @@ type FetchRequest struct {
 	// stays below the usual limit of gRPC clients (4 MiB); at most 50 MiB. The first batch is always returned
 	// whole, even if it is larger.
 	MaxBytes *uint32 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3,oneof" json:"max_bytes,omitempty"`
-	// Which records are returned. Default: read_uncommitted.
+	// Which records are returned. Default: read_committed.
 	IsolationLevel IsolationLevel `protobuf:"varint,5,opt,name=isolation_level,json=isolationLevel,proto3,enum=thalweg.v1.IsolationLevel" json:"isolation_level,omitempty"`
 	// The format of the records. Default: plain records.
 	Format RecordFormat `protobuf:"varint,6,opt,name=format,proto3,enum=thalweg.v1.RecordFormat" json:"format,omitempty"`
@@ -967,7 +967,7 @@ type FetchStreamStart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The format of the records. Default: plain records.
 	Format RecordFormat `protobuf:"varint,1,opt,name=format,proto3,enum=thalweg.v1.RecordFormat" json:"format,omitempty"`
-	// Which records are returned. Default: read_uncommitted.
+	// Which records are returned. Default: read_committed.
 	IsolationLevel IsolationLevel `protobuf:"varint,2,opt,name=isolation_level,json=isolationLevel,proto3,enum=thalweg.v1.IsolationLevel" json:"isolation_level,omitempty"`
 	// The maximum size of a message in bytes. Default 1 MiB; at most 8 MiB. A larger batch is still sent whole.
 	MaxChunkBytes *uint32 `protobuf:"varint,3,opt,name=max_chunk_bytes,json=maxChunkBytes,proto3,oneof" json:"max_chunk_bytes,omitempty"`
@@ -1435,7 +1435,7 @@ type TailRequest struct {
 	// the stream waits for the end of transactions that were open then. The call fails with OFFSET_NOT_AVAILABLE if
 	// records that were written with ACKS_LEADER are not replicated within 10 s.
 	UntilEnd bool `protobuf:"varint,7,opt,name=until_end,json=untilEnd,proto3" json:"until_end,omitempty"`
-	// Which records are returned. Default: read_uncommitted.
+	// Which records are returned. Default: read_committed.
 	IsolationLevel IsolationLevel `protobuf:"varint,8,opt,name=isolation_level,json=isolationLevel,proto3,enum=thalweg.v1.IsolationLevel" json:"isolation_level,omitempty"`
 	// The start offsets of single partitions. The others start at `start`. Records that were deleted since are
 	// reported in `skipped`.
@@ -1736,7 +1736,7 @@ type ListOffsetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// From 1 to 10,000 partitions.
 	Partitions []*ListOffsetsPartition `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
-	// Decides what "latest" means: see OFFSET_SPEC_LATEST. Default: read_uncommitted.
+	// Decides what "latest" means: see OFFSET_SPEC_LATEST. Default: read_committed.
 	IsolationLevel IsolationLevel `protobuf:"varint,2,opt,name=isolation_level,json=isolationLevel,proto3,enum=thalweg.v1.IsolationLevel" json:"isolation_level,omitempty"`
 	// Which broker may serve the call. Default: any.
 	Routing       Routing `protobuf:"varint,3,opt,name=routing,proto3,enum=thalweg.v1.Routing" json:"routing,omitempty"`
@@ -2095,7 +2095,7 @@ type SearchRequest struct {
 	Filter string `protobuf:"bytes,4,opt,name=filter,proto3" json:"filter,omitempty"`
 	// Whether to begin at the end of each range.
 	Backwards bool `protobuf:"varint,5,opt,name=backwards,proto3" json:"backwards,omitempty"`
-	// Which records are searched. Default: read_uncommitted.
+	// Which records are searched. Default: read_committed.
 	IsolationLevel IsolationLevel `protobuf:"varint,6,opt,name=isolation_level,json=isolationLevel,proto3,enum=thalweg.v1.IsolationLevel" json:"isolation_level,omitempty"`
 	// The most records from each range. Default 100; at most 10,000.
 	MaxRecords *uint32 `protobuf:"varint,7,opt,name=max_records,json=maxRecords,proto3,oneof" json:"max_records,omitempty"`

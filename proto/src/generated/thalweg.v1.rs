@@ -1998,6 +1998,7 @@ pub enum DataForm {
     /// As they are stored: the schema's id, and then the payload.
     Unspecified = 0,
     /// Only the payload: the bytes that the library of Protobuf or Avro writes and parses, or the text for a JSON Schema.
+    /// Parse Avro with the schema that the record names, because another version can read the bytes as other values.
     Payload = 1,
     /// JSON in UTF-8, whatever the format of the schema is.
     Json = 2,
@@ -4524,7 +4525,7 @@ pub struct FetchRequest {
     /// whole, even if it is larger.
     #[prost(uint32, optional, tag = "4")]
     pub max_bytes: ::core::option::Option<u32>,
-    /// Which records are returned. Default: read_uncommitted.
+    /// Which records are returned. Default: read_committed.
     #[prost(enumeration = "IsolationLevel", tag = "5")]
     pub isolation_level: i32,
     /// The format of the records. Default: plain records.
@@ -4697,7 +4698,7 @@ pub struct FetchStreamStart {
     /// The format of the records. Default: plain records.
     #[prost(enumeration = "RecordFormat", tag = "1")]
     pub format: i32,
-    /// Which records are returned. Default: read_uncommitted.
+    /// Which records are returned. Default: read_committed.
     #[prost(enumeration = "IsolationLevel", tag = "2")]
     pub isolation_level: i32,
     /// The maximum size of a message in bytes. Default 1 MiB; at most 8 MiB. A larger batch is still sent whole.
@@ -4814,7 +4815,7 @@ pub struct TailRequest {
     /// records that were written with ACKS_LEADER are not replicated within 10 s.
     #[prost(bool, tag = "7")]
     pub until_end: bool,
-    /// Which records are returned. Default: read_uncommitted.
+    /// Which records are returned. Default: read_committed.
     #[prost(enumeration = "IsolationLevel", tag = "8")]
     pub isolation_level: i32,
     /// The start offsets of single partitions. The others start at `start`. Records that were deleted since are
@@ -4878,7 +4879,7 @@ pub struct ListOffsetsRequest {
     /// From 1 to 10,000 partitions.
     #[prost(message, repeated, tag = "1")]
     pub partitions: ::prost::alloc::vec::Vec<ListOffsetsPartition>,
-    /// Decides what "latest" means: see OFFSET_SPEC_LATEST. Default: read_uncommitted.
+    /// Decides what "latest" means: see OFFSET_SPEC_LATEST. Default: read_committed.
     #[prost(enumeration = "IsolationLevel", tag = "2")]
     pub isolation_level: i32,
     /// Which broker may serve the call. Default: any.
@@ -4977,7 +4978,7 @@ pub struct SearchRequest {
     /// Whether to begin at the end of each range.
     #[prost(bool, tag = "5")]
     pub backwards: bool,
-    /// Which records are searched. Default: read_uncommitted.
+    /// Which records are searched. Default: read_committed.
     #[prost(enumeration = "IsolationLevel", tag = "6")]
     pub isolation_level: i32,
     /// The most records from each range. Default 100; at most 10,000.

@@ -3,11 +3,12 @@
 use super::{ORDER, decoded, register};
 use crate::harness::{Api, Dev, fetch_request, refused, within};
 use bytes::Bytes;
+use std::pin::Pin;
 use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::v1::queue_service_client::QueueServiceClient;
 use thalweg_proto::v1::{self, DataForm, partition_data::Data, subscribe_request::Command};
 use thalweg_types::ErrorCode;
-use tokio_stream::{StreamExt, iter, pending};
+use tokio_stream::{Stream, StreamExt, iter, pending};
 use tonic::{Code, Streaming};
 
 const PARCELS: &str =
@@ -94,6 +95,11 @@ async fn a_write_names_its_schema_and_stores_nothing_that_does_not_fit() {
     refused(first(responses, |_| None::<()>).await, Code::InvalidArgument, ErrorCode::InvalidRecord);
     let stored = [&[0][..], &i32::try_from(id).unwrap().to_be_bytes(), ORDER_PAYLOAD].concat();
     assert_eq!(api.values("orders", 0).await, [stored.clone(), stored]);
+
+    api.create_topic("notes", 1, &[]).await;
+    dev.cli(&["schema", "register", "notes-value", "-", "--format", "json"]).input("{}").run().ok();
+    api.produce(write("notes", &[Some(br#"{"a": 1}"#)], encoding(DataForm::Json))).await.unwrap();
+    assert_eq!(fetch(&api, "notes", DataForm::Json).await[0].value.as_deref(), Some(&br#"{"a": 1}"#[..]));
 
     let label = v1::Encoding { message: "Label".into(), ..payload };
     api.produce(write("parcels", &[Some(b"\x08\x05")], label)).await.unwrap();
@@ -192,5 +198,49 @@ async fn every_read_returns_the_form_that_it_asks_for() {
 
     for records in reads {
         assert_eq!(records[0].value.as_deref(), Some(ORDER_JSON));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn streams_split_json_that_a_client_would_refuse() {
+    const COUNT: usize = 60;
+    let dev = Dev::start();
+    let api = Api::connect(&dev).await;
+    api.create_topic("wide", 1, &[]).await;
+    // Two bytes of Avro become 100 kB of JSON.
+    let item = format!(
+        r#"{{"type":"record","name":"R","fields":[{{"name":"{}","type":"null"}}]}}"#,
+        "n".repeat(2_000)
+    );
+    register(dev.cli(&[]), "wide-value", &format!(r#"{{"type":"array","items":{item}}}"#));
+    let encoding = v1::Encoding { version: Some(1), ..encoding(DataForm::Payload) };
+    api.produce(write("wide", &[Some(&b"\x64\x00"[..]); COUNT], encoding)).await.unwrap();
+    let decoding = decoding(DataForm::Json);
+
+    let tail = v1::TailRequest { topic: "wide".into(), until_end: true, decoding, ..Default::default() };
+    let messages = api.consumer.clone().tail(tail).await.unwrap().into_inner();
+    let tailed = messages.map(|message| message.unwrap().records);
+
+    let start =
+        v1::WorkStart { group_id: "q".into(), topics: vec!["wide".into()], decoding, ..Default::default() };
+    let start = v1::WorkRequest { start: Some(start), credit: 100, ..Default::default() };
+    let mut queues = QueueServiceClient::new(api.channel.clone());
+    let events = queues.work(iter([start]).chain(pending())).await.unwrap().into_inner();
+    let delivered = events.map(|message| match message.unwrap().event {
+        Some(v1::work_response::Event::Delivered(all)) => {
+            all.deliveries.into_iter().flat_map(|delivery| delivery.records).collect()
+        }
+        _ => Vec::new(),
+    });
+
+    let streams: [Pin<Box<dyn Stream<Item = Vec<v1::Record>>>>; 2] = [Box::pin(tailed), Box::pin(delivered)];
+    for mut messages in streams {
+        let mut records = Vec::new();
+        while records.len() < COUNT {
+            records.extend(within("records", messages.next()).await.unwrap());
+        }
+        assert!(records.iter().map(|record| record.offset).eq((0..).take(COUNT)));
+        assert!(records.iter().all(|record| record.value.as_ref().unwrap().len() > 100_000));
     }
 }

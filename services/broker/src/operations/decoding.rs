@@ -3,16 +3,20 @@
 use super::{Answer, Operations};
 use crate::access::Caller;
 use futures_util::future::{Either, ready};
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use std::sync::{Arc, OnceLock};
 use thalweg_cluster_logs::stream::MessageStream;
 use thalweg_proto::v1::partition_data::Data;
 use thalweg_proto::v1::subscribe_request::Command;
 use thalweg_proto::{ApiError, v1};
+use tonic::Status;
 use tonic_prost::prost::Message;
 
 /// The default size of the stored records in a response with JSON, which is several times as large.
 const DEFAULT_BYTES_FOR_JSON: u32 = 256 << 10;
+/// The most bytes of decoded records in a message of a stream whose reader cannot choose its size. Most clients of gRPC
+/// refuse more than 4 MiB.
+const MAX_MESSAGE_BYTES: usize = 2 << 20;
 
 /// The decoding of a stream, which its first request names.
 pub(super) type StreamDecoding = Arc<OnceLock<v1::Decoding>>;
@@ -103,22 +107,47 @@ impl Operations {
     ) -> MessageStream<T> {
         let shared = Arc::new((Arc::clone(&self.schemas), Caller { deadline: None, ..caller.clone() }));
         let decode = move |mut message: T| {
-            let Some(decoding) = decoding.get().copied() else { return Either::Left(ready(Ok(message))) };
+            let Some(decoding) = decoding.get().copied() else {
+                return Either::Left(ready(Ok(Either::Left(stream::iter([Ok(message)])))));
+            };
             let shared = Arc::clone(&shared);
             Either::Right(Box::pin(async move {
                 let (schemas, caller) = &*shared;
                 schemas.decode_read(caller, decoding, message.records()?).await?;
-                Ok(message)
+                Ok::<_, Status>(Either::Right(stream::iter(message.split().into_iter().map(Ok))))
             }))
         };
-        messages.and_then(decode).boxed()
+        messages.and_then(decode).try_flatten().boxed()
     }
 }
 
 /// A response that can have records.
-pub(super) trait WithRecords: Message + 'static {
+pub(super) trait WithRecords: Message + Sized + 'static {
     /// Fails if it has encoded batches.
     fn records(&mut self) -> Result<Vec<&mut v1::Record>, ApiError>;
+
+    /// The same content in messages of up to [`MAX_MESSAGE_BYTES`], unless the reader can limit their size itself.
+    fn split(self) -> Vec<Self> {
+        vec![self]
+    }
+}
+
+/// The records in runs of up to [`MAX_MESSAGE_BYTES`], or of one larger record. There is at least one run.
+fn runs_of(records: Vec<v1::Record>) -> Vec<Vec<v1::Record>> {
+    let mut runs = Vec::new();
+    let mut run = Vec::new();
+    let mut bytes = 0;
+    for record in records {
+        let size = record.encoded_len();
+        if bytes + size > MAX_MESSAGE_BYTES && !run.is_empty() {
+            runs.push(std::mem::take(&mut run));
+            bytes = 0;
+        }
+        bytes += size;
+        run.push(record);
+    }
+    runs.push(run);
+    runs
 }
 
 fn of_partitions(partitions: &mut [v1::PartitionData]) -> Result<Vec<&mut v1::Record>, ApiError> {
@@ -158,6 +187,19 @@ impl WithRecords for v1::TailResponse {
     fn records(&mut self) -> Result<Vec<&mut v1::Record>, ApiError> {
         Ok(self.records.iter_mut().collect())
     }
+
+    fn split(mut self) -> Vec<Self> {
+        let runs = runs_of(std::mem::take(&mut self.records));
+        let count = runs.len();
+        let message = |(number, records)| v1::TailResponse {
+            records,
+            skipped: self.skipped.take(),
+            position: self.position.take(),
+            next_offset: self.next_offset.filter(|_| number == count),
+            ..self
+        };
+        (1..).zip(runs).map(message).collect()
+    }
 }
 
 impl WithRecords for v1::SubscribeResponse {
@@ -175,5 +217,22 @@ impl WithRecords for v1::WorkResponse {
             Some(v1::work_response::Event::Delivered(delivered)) => Ok(of_jobs(&mut delivered.deliveries)),
             _ => Ok(Vec::new()),
         }
+    }
+
+    fn split(self) -> Vec<Self> {
+        let is_large = self.encoded_len() > MAX_MESSAGE_BYTES;
+        let deliveries = match self.event {
+            Some(v1::work_response::Event::Delivered(delivered)) if is_large => delivered.deliveries,
+            _ => return vec![self],
+        };
+        let mut messages = Vec::new();
+        for mut delivery in deliveries {
+            for records in runs_of(std::mem::take(&mut delivery.records)) {
+                let deliveries = vec![v1::Delivery { records, ..delivery.clone() }];
+                let event = v1::work_response::Event::Delivered(v1::Deliveries { deliveries });
+                messages.push(v1::WorkResponse { event: Some(event) });
+            }
+        }
+        messages
     }
 }

@@ -66,7 +66,7 @@ pub async fn view_all(link: Link<'_>) -> Result<View, Problem> {
 /// Who looks for new topics. A promotion does that at the same time as the mirror's task.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Finder {
-    /// Only it takes over the topics of a failback, because that must happen once.
+    /// Only it adds topics to a failback, because that must happen once.
     Task,
     /// The promotion of a whole mirror waits for these topics.
     PromotionOfAll,
@@ -79,6 +79,7 @@ pub async fn discover(link: Link<'_>, view: &View, finder: Finder) -> Findings {
     let image = link.image();
     let mut findings = Findings::default();
     let (mut new, mut grown, mut replaced) = (Vec::new(), Vec::new(), Vec::new());
+    let mut awaited = Vec::new();
     let promoted =
         image.mirrors().get(link.name).map(|mirror| Arc::clone(&mirror.promoted)).unwrap_or_default();
     for (name, source) in &view.metadata.topics {
@@ -89,6 +90,8 @@ pub async fn discover(link: Link<'_>, view: &View, finder: Finder) -> Findings {
         }
         match (source, own, origin) {
             (Ok(source), ..) if source.is_internal => {}
+            // The task may have set it aside a moment ago, and then adds a warning.
+            (Ok(_), None, _) if link.spec.is_failback && finder != Finder::Task => awaited.push(name),
             (Ok(source), None, _) => new.push((name.as_str(), source)),
             (Ok(source), Some(own), Some(origin)) => {
                 let has_more = source.partitions.len() > own.partitions.len();
@@ -98,10 +101,7 @@ pub async fn discover(link: Link<'_>, view: &View, finder: Finder) -> Findings {
             }
             (Ok(source), Some(own), None) => match failback::check(link, own, source) {
                 Ok(()) if finder == Finder::Task => replaced.push((own, source)),
-                Ok(()) if finder == Finder::PromotionOfSome => {}
-                Ok(()) => findings.problems.push(Problem::transient(format!(
-                    "the failback has not taken over topic {name} yet; see `thalweg mirror describe`"
-                ))),
+                Ok(()) => awaited.push(name),
                 Err(problem) => findings.problems.push(problem.about(format_args!("topic {name}"))),
             },
             // The leaders of a mirror topic report this.
@@ -110,6 +110,10 @@ pub async fn discover(link: Link<'_>, view: &View, finder: Finder) -> Findings {
                 findings.problems.push(Problem::from(*code).about(format_args!("topic {name}")))
             }
         }
+    }
+    if let Some(name) = awaited.first().filter(|_| finder == Finder::PromotionOfAll) {
+        let message = format!("the failback does not copy topic {name} yet; see `thalweg mirror describe`");
+        findings.problems.push(Problem::transient(message));
     }
     if !(new.is_empty() && replaced.is_empty()) && findings.ok(protect(link, view).await).is_some() {
         findings.extend(create(link, view, &new, &[]).await);

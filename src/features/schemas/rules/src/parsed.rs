@@ -140,6 +140,11 @@ impl Parsed {
         if let Types::Protobuf(file) = &self.types { protobuf::default_message(file, subject) } else { None }
     }
 
+    /// For Protobuf: the full names of the messages that full validation accepts under a subject `TOPIC-value`.
+    pub(crate) fn topic_messages(&self) -> Vec<String> {
+        if let Types::Protobuf(file) = &self.types { protobuf::topic_messages(file) } else { Vec::new() }
+    }
+
     /// For a schema from another registry: the text that its clients send, if the registry has changed its meaning.
     pub(crate) fn as_sent(&self) -> Option<String> {
         if let Types::Protobuf(file) = &self.types { protobuf::with_maps(file) } else { None }

@@ -70,9 +70,8 @@ impl Schemas {
             } else {
                 v1::EncodeValuesRequest { payloads: page, ..schema.clone() }
             };
-            let encoded = self.encode_values(caller, request).await;
-            let (response, _charge) =
-                encoded.map_err(|error| error.renumbered(|place| Some(rest.get(place)?.0)))?;
+            let encoded = self.encode_page(caller, request).await;
+            let response = encoded.map_err(|error| error.renumbered(|place| Some(rest.get(place)?.0)))?;
             if part == Part::Key && schema.may_move_keys(response.version) {
                 let why = "the subject has had several versions, and each puts a key into another partition; set \
                     `version` to that of the topic's keys";

@@ -27,13 +27,13 @@ impl Schemas {
         let image = self.context.metadata.snapshot();
         let follows_schemas = |mirror: &Arc<Mirror>| mirror.spec.copies_schemas && !mirror.is_promoted;
         let name = request.subject.strip_suffix("-value").or(request.subject.strip_suffix("-key"));
+        let mirror_of = |topic: &TopicImage| image.mirrors().get(&topic.unpromoted_mirror()?.mirror);
         let has_other_owner = |topic: &Arc<TopicImage>| {
-            let mirror = topic.unpromoted_mirror().and_then(|origin| image.mirrors().get(&origin.mirror));
-            topic.config.replaced_by.is_some() || mirror.is_some_and(follows_schemas)
+            topic.config.replaced_by.is_some() || mirror_of(topic).is_some_and(follows_schemas)
         };
         let was_primary = |topic: &Arc<TopicImage>| {
             topic.config.replaced_by.is_some()
-                || topic.unpromoted_mirror().is_some_and(|origin| origin.fork.is_some())
+                || mirror_of(topic).is_some_and(|mirror| mirror.spec.is_failback)
         };
         let is_owned_elsewhere = match name.and_then(|name| image.topic(name)) {
             Some(topic) => has_other_owner(topic),

@@ -46,25 +46,33 @@ impl Schemas {
     ) -> CallFuture<'a, (v1::EncodeValuesResponse, Charge)> {
         Box::pin(async move {
             let _admitted = self.admit(&request)?;
-            let may_use_copy = names_its_schemas(&request) || self.replica.is_younger_than(LATEST_FOR);
-            let request = Arc::new(request);
-            let run = |snapshot: Arc<Snapshot>| {
-                let request = Arc::clone(&request);
-                let codecs = Arc::clone(&self.codecs);
-                let access = caller.access.clone();
-                let encode =
-                    move || Encoder::serve(&snapshot.registry, &codecs, &request, &SubjectRights(&access));
-                on_worker(&self.decoders, || with_large_stack(encode))
-            };
-            if may_use_copy {
-                let current = self.replica.current(&caller.within(REGISTRY_WAIT / 5)).await;
-                if let Ok(response) = run(current.unwrap_or_else(|_| self.replica.last_read())).await? {
-                    return Ok(self.charged(response));
-                }
-            }
-            let response = run(self.replica.complete(caller).await?).await??;
-            Ok(self.charged(response))
+            Ok(self.charged(self.encode_page(caller, request).await?))
         })
+    }
+
+    /// Encodes the first texts or payloads of a request whose memory is counted already.
+    pub(crate) async fn encode_page(
+        &self,
+        caller: &Caller,
+        request: v1::EncodeValuesRequest,
+    ) -> Result<v1::EncodeValuesResponse, ApiError> {
+        let may_use_copy = names_its_schemas(&request) || self.replica.is_younger_than(LATEST_FOR);
+        let request = Arc::new(request);
+        let run = |snapshot: Arc<Snapshot>| {
+            let request = Arc::clone(&request);
+            let codecs = Arc::clone(&self.codecs);
+            let access = caller.access.clone();
+            let encode =
+                move || Encoder::serve(&snapshot.registry, &codecs, &request, &SubjectRights(&access));
+            on_worker(&self.decoders, || with_large_stack(encode))
+        };
+        if may_use_copy {
+            let current = self.replica.current(&caller.within(REGISTRY_WAIT / 5)).await;
+            if let Ok(response) = run(current.unwrap_or_else(|_| self.replica.last_read())).await? {
+                return Ok(response);
+            }
+        }
+        run(self.replica.complete(caller).await?).await?
     }
 
     /// Runs `work` with the caller's permissions on a thread that may block. It may run twice.

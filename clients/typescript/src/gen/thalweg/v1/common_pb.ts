@@ -1268,6 +1268,7 @@ export enum DataForm {
 
   /**
    * Only the payload: the bytes that the library of Protobuf or Avro writes and parses, or the text for a JSON Schema.
+   * Parse Avro with the schema that the record names, because another version can read the bytes as other values.
    *
    * @generated from enum value: DATA_FORM_PAYLOAD = 1;
    */

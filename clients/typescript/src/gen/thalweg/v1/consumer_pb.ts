@@ -53,7 +53,7 @@ export type FetchRequest = Message<"thalweg.v1.FetchRequest"> & {
   maxBytes?: number | undefined;
 
   /**
-   * Which records are returned. Default: read_uncommitted.
+   * Which records are returned. Default: read_committed.
    *
    * @generated from field: thalweg.v1.IsolationLevel isolation_level = 5;
    */
@@ -442,7 +442,7 @@ export type FetchStreamStart = Message<"thalweg.v1.FetchStreamStart"> & {
   format: RecordFormat;
 
   /**
-   * Which records are returned. Default: read_uncommitted.
+   * Which records are returned. Default: read_committed.
    *
    * @generated from field: thalweg.v1.IsolationLevel isolation_level = 2;
    */
@@ -737,7 +737,7 @@ export type TailRequest = Message<"thalweg.v1.TailRequest"> & {
   untilEnd: boolean;
 
   /**
-   * Which records are returned. Default: read_uncommitted.
+   * Which records are returned. Default: read_committed.
    *
    * @generated from field: thalweg.v1.IsolationLevel isolation_level = 8;
    */
@@ -895,7 +895,7 @@ export type ListOffsetsRequest = Message<"thalweg.v1.ListOffsetsRequest"> & {
   partitions: ListOffsetsPartition[];
 
   /**
-   * Decides what "latest" means: see OFFSET_SPEC_LATEST. Default: read_uncommitted.
+   * Decides what "latest" means: see OFFSET_SPEC_LATEST. Default: read_committed.
    *
    * @generated from field: thalweg.v1.IsolationLevel isolation_level = 2;
    */
@@ -1138,7 +1138,7 @@ export type SearchRequest = Message<"thalweg.v1.SearchRequest"> & {
   backwards: boolean;
 
   /**
-   * Which records are searched. Default: read_uncommitted.
+   * Which records are searched. Default: read_committed.
    *
    * @generated from field: thalweg.v1.IsolationLevel isolation_level = 6;
    */

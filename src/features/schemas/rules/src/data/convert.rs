@@ -53,8 +53,13 @@ impl RecordReader<'_> {
         schema.id = id;
         let converted = self.turn.run(framed.size, |steps| {
             if form == v1::DataForm::Json {
-                let decoded = codec.decode(framed, Times::of_request(iso_times), steps);
-                decoded.map(|(json, message)| (Bytes::from(json), message))
+                let (json, message) = codec.decode(framed, Times::of_request(iso_times), steps)?;
+                // Other whitespace would make it another key.
+                let is_stored_as_json = codec.format() == v1::SchemaFormat::Json;
+                Ok((
+                    if is_stored_as_json { data.slice_ref(framed.payload()) } else { Bytes::from(json) },
+                    message,
+                ))
             } else {
                 codec.payload(framed, steps).map(|(payload, message)| (data.slice_ref(payload), message))
             }

@@ -59,6 +59,13 @@ pub(crate) fn default_message(linked: &Linked, subject: &str) -> Option<String> 
     Some(record_types::default_message(&linked.file_of_records, subject)?.full_name().to_owned())
 }
 
+/// The full names of the messages that full validation accepts under a subject `TOPIC-value`.
+pub(crate) fn topic_messages(linked: &Linked) -> Vec<String> {
+    record_types::topic_messages(&linked.file_of_records)
+        .map(|message| message.full_name().to_owned())
+        .collect()
+}
+
 /// The paths of the files that a file imports, apart from those that need no reference.
 pub(crate) fn imports(text: &str) -> Vec<String> {
     let imports = ProtoSource::parse(OWN_NAME, text).map(|source| source.imports).unwrap_or_default();

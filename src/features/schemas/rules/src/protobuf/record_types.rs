@@ -12,8 +12,13 @@ pub(super) fn default_message(file: &FileDescriptor, subject: &str) -> Option<Me
         .or_else(|| file.messages().next())
 }
 
+/// The messages that full validation accepts under a subject `TOPIC-key` or `TOPIC-value`. Both can be the same.
+pub(super) fn topic_messages(file: &FileDescriptor) -> impl Iterator<Item = MessageDescriptor> {
+    file.messages().take(1).chain(first_whole_message(file))
+}
+
 /// The first outermost message that is no part of another one. Many files declare the parts first.
-pub(super) fn first_whole_message(file: &FileDescriptor) -> Option<MessageDescriptor> {
+fn first_whole_message(file: &FileDescriptor) -> Option<MessageDescriptor> {
     let mut parts = HashSet::new();
     for outermost in file.messages() {
         let mut waiting = vec![outermost.clone()];

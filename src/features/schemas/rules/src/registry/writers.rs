@@ -25,16 +25,34 @@ impl Registry {
             return Ok(Some(why.to_owned()));
         }
         // The subject of an imported file has no records.
-        let Some(now) = new.default_message(subject).filter(|_| !subject.ends_with(".proto")) else {
+        if subject.ends_with(".proto") || new.default_message(subject).is_none() {
             return Ok(None);
-        };
-        let before =
-            self.parse(latest, &mut Budget::default()).ok().and_then(|old| old.default_message(subject));
-        let Some(before) = before.filter(|before| *before != now) else { return Ok(None) };
-        // The message can be that of a referenced schema.
-        self.check_references(latest, rights)?;
-        Ok(Some(format!(
-            "writers that name no message would get {now} instead of {before}; keep {before} as the first message"
-        )))
+        }
+        let old = self.parse(latest, &mut Budget::default()).ok();
+        let change = old.and_then(|old| change_of_message(subject, &old, new));
+        if change.is_some() {
+            // The message can be that of a referenced schema.
+            self.check_references(latest, rights)?;
+        }
+        Ok(change)
     }
+}
+
+fn change_of_message(subject: &str, old: &Parsed, new: &Parsed) -> Option<String> {
+    let before = old.default_message(subject)?;
+    let now = new.default_message(subject)?;
+    if before != now {
+        return Some(format!(
+            "writers that name no message would get {now} instead of {before}; keep {before} as the first message"
+        ));
+    }
+    if !subject.ends_with("-value") {
+        return None;
+    }
+    let accepted = new.topic_messages();
+    let lost = old.topic_messages().into_iter().find(|message| !accepted.contains(message))?;
+    Some(format!(
+        "{lost} would no longer count as the topic's message, and full validation would refuse it; keep it before \
+         other new messages, and put messages that contain it into another file"
+    ))
 }

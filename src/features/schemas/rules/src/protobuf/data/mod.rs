@@ -15,7 +15,7 @@ mod well_known;
 mod wire;
 
 use super::link::link;
-use super::record_types::{default_message, first_whole_message};
+use super::record_types::{default_message, topic_messages};
 use crate::data::{Fault, Steps, Times};
 use crate::parsed::Referenced;
 use crate::shortened;
@@ -44,7 +44,7 @@ impl Codec {
         let file = link(text, referenced)?.file_of_records;
         let types = Types::of(file.parent_pool());
         let outermost = file.messages().filter_map(|message| types.named(message.full_name())).collect();
-        let of_topic = file.messages().take(1).chain(first_whole_message(&file));
+        let of_topic = topic_messages(&file);
         let mut topic_messages =
             Vec::from_iter(of_topic.filter_map(|message| types.named(message.full_name())));
         topic_messages.dedup();
@@ -144,8 +144,8 @@ impl Codec {
         }
         let expected = Vec::from_iter(self.topic_messages.iter().map(|one| self.message_name(*one)));
         Err(Fault::new(format!(
-            "it is a {}, and the topic takes {}; for other messages of the file, use the subject name strategy \
-             topic-record",
+            "it is a {}, and the topic takes {}; put the topic's message first in its file, or use the validation \
+             `id` or the subject name strategy topic-record",
             self.message_name(message),
             expected.join(" or ")
         )))

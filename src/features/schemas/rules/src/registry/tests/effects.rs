@@ -160,4 +160,9 @@ fn a_new_version_keeps_the_message_that_writers_get() {
     registry.register("t-value", proto("package p; message Order {} message Note {}")).unwrap();
     registry.register("t-p.Order", reordered.clone()).unwrap();
     registry.register("order.proto", reordered).unwrap();
+
+    let parts_first = "message Item {} message Order { Item item = 1; }";
+    registry.register("u-value", proto(parts_first)).unwrap();
+    let wrapped = proto(&format!("{parts_first} message Batch {{ repeated Order orders = 1; }}"));
+    registry.assert_refuses("u-value", wrapped, "Order would no longer count");
 }
