@@ -20,8 +20,33 @@ type Start struct {
 	isOffset bool
 	// The offset, or the time in milliseconds.
 	value int64
-	// The offsets of single partitions. The pointer keeps Start comparable.
-	positions *map[int32]int64
+	// The pointer keeps Start comparable.
+	bookmark *Bookmark
+}
+
+// Bookmark is where a read without a group resumes.
+type Bookmark struct {
+	// TopicID is the [Topic.ID] when the first offset was read. The read fails if the topic has another id.
+	TopicID string
+	// Offsets has the next offset of each partition. The other partitions start at their first record.
+	Offsets map[int32]int64
+}
+
+// check refuses a bookmark that does not belong to the topic.
+func (b *Bookmark) check(topic *pb.Topic) *Error {
+	if b == nil {
+		return nil
+	}
+	if b.TopicID != topic.TopicId {
+		text := "the bookmark is not from the present topic " + topic.Name + ", which may have been created again; start with a new one"
+		return &Error{Code: "OFFSET_OUT_OF_RANGE", Message: text}
+	}
+	for index := range b.Offsets {
+		if index < 0 || int(index) >= len(topic.Partitions) {
+			return &Error{Code: "UNKNOWN_PARTITION", Message: fmt.Sprintf("the bookmark names %s-%d, which does not exist", topic.Name, index)}
+		}
+	}
+	return nil
 }
 
 // AtLatest starts at the end.
@@ -30,8 +55,11 @@ func AtLatest() Start { return Start{spec: pb.OffsetSpec_OFFSET_SPEC_LATEST} }
 // AtOffset starts at an offset.
 func AtOffset(offset int64) Start { return Start{isOffset: true, value: offset} }
 
-// AtOffsets resumes a read with the next offset of each partition. The other partitions start at their first record.
-func AtOffsets(offsets map[int32]int64) Start { return Start{positions: new(maps.Clone(offsets))} }
+// AtBookmark resumes a read.
+func AtBookmark(bookmark Bookmark) Start {
+	bookmark.Offsets = maps.Clone(bookmark.Offsets)
+	return Start{bookmark: &bookmark}
+}
 
 // AtTime starts at the first record with this time or a later one.
 func AtTime(t time.Time) Start {
@@ -100,10 +128,8 @@ func (r *reader) begin(ctx context.Context) *Error {
 	if err != nil {
 		return err
 	}
-	for index := range orZero(r.options.Start.positions) {
-		if index < 0 || int(index) >= len(known.Partitions) {
-			return &Error{Code: "UNKNOWN_PARTITION", Message: fmt.Sprintf("the start names %s-%d, which does not exist", r.topic, index)}
-		}
+	if err := r.options.Start.bookmark.check(known); err != nil {
+		return err
 	}
 	r.topicID, r.lookedUpAt = idBytes(known.TopicId), r.client.clock.now()
 	partitions := slices.Compact(slices.Sorted(slices.Values(r.options.Partitions)))
@@ -122,7 +148,7 @@ func (r *reader) begin(ctx context.Context) *Error {
 	}
 	for _, index := range partitions {
 		offset := firsts[index]
-		wanted, isGiven := orZero(start.positions)[index]
+		wanted, isGiven := orZero(start.bookmark).Offsets[index]
 		if start.isOffset {
 			wanted, isGiven = start.value, true
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"log/slog"
+	"maps"
 	"slices"
 )
 
@@ -31,6 +32,9 @@ type tableCopy struct {
 	round           int
 	bytes, maxBytes int
 	hasWarned       bool
+	// The offsets that were read before the running round, and before the last complete one. All unread records were
+	// written after those below the settled offsets.
+	beforeRound, settled map[int32]int64
 }
 
 type tombstone struct {
@@ -64,6 +68,9 @@ func (c *tableCopy) apply(records []Record, changes *[]Change) *Error {
 		previous := c.records[key]
 		if latest := cmp.Or(previous, c.tombstones[key].record); latest != nil {
 			if latest.Partition != record.Partition && isNewer(latest, record) {
+				if err := c.checkOrder(latest, record); err != nil {
+					return err
+				}
 				continue
 			}
 			c.bytes -= tableSize(latest)
@@ -86,6 +93,16 @@ func (c *tableCopy) apply(records []Record, changes *[]Change) *Error {
 	return nil
 }
 
+// checkOrder refuses to drop a record that was written after the one with the newer timestamp.
+func (c *tableCopy) checkOrder(newer, record *Record) *Error {
+	if newer.Offset >= c.settled[newer.Partition] {
+		return nil
+	}
+	text := "offset %d of %s-%d has an older timestamp than an earlier record of its key in another partition; " +
+		"write the right value with a newer timestamp"
+	return &Error{Code: "INVALID_RECORD", Message: fmt.Sprintf(text, record.Offset, c.topic, record.Partition)}
+}
+
 func (c *tableCopy) warnOfMissingKey(record *Record) {
 	if !c.hasWarned {
 		c.hasWarned = true
@@ -106,10 +123,14 @@ func (c *tableCopy) dropBefore(starts map[int32]int64) (gone []Change) {
 }
 
 // beginRound notes that the ends of a new round were looked up after all records so far.
-func (c *tableCopy) beginRound() { c.round++ }
+func (c *tableCopy) beginRound(read map[int32]int64) {
+	c.round++
+	c.beforeRound = maps.Clone(read)
+}
 
 // endRound forgets the tombstones from before this round. All older values have been read.
 func (c *tableCopy) endRound() {
+	c.settled = c.beforeRound
 	for key, one := range c.tombstones {
 		if one.round < c.round {
 			delete(c.tombstones, key)

@@ -164,7 +164,7 @@ func (f *tableFeed) change(edit func()) {
 func (f *tableFeed) takeBounds(found *bounds) *Error {
 	before := f.progress.bounds
 	if f.progress.round == nil {
-		f.held.beginRound()
+		f.held.beginRound(f.progress.offsets)
 	}
 	if err := f.progress.noteBounds(found); err != nil {
 		return err

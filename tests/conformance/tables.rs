@@ -6,8 +6,8 @@ use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use thalweg_client::{
-    ConsumerRecord, Offset, PartitionId, ReaderConfig, RecordMetadata, Start, Table, TableChange,
-    TableConfig, TableError, Timestamp, TopicName,
+    ConsumerRecord, Offset, PartitionId, ReaderConfig, RecordMetadata, Table, TableChange, TableConfig,
+    TableError, Timestamp, TopicName,
 };
 
 impl From<TableError> for Failure {
@@ -43,13 +43,14 @@ impl Driver {
     pub(super) async fn resume(&self) -> Result<(), Failure> {
         let topic = self.text("topic");
         let mut reader = self.client.reader(ReaderConfig::default()).await?;
-        reader.assign_topic(topic, Start::Earliest).await?;
-        for (partition, offset) in self.job["positions"].as_object().expect("positions") {
-            let offset = Offset(offset.as_i64().expect("an offset"));
-            reader
-                .seek(topic, PartitionId(partition.parse().expect("a partition")), Start::Offset(offset))
-                .await?;
-        }
+        let offsets = self.job["offsets"].as_object().expect("offsets").iter().map(|(partition, offset)| {
+            (
+                PartitionId(partition.parse().expect("a partition")),
+                Offset(offset.as_i64().expect("an offset")),
+            )
+        });
+        let topic_id = self.text("topic_id").parse().expect("a topic's id");
+        reader.assign_bookmark(topic, topic_id, &offsets.collect()).await?;
         loop {
             let chunk = reader.next().await?;
             let read = chunk.for_each_record(&mut Vec::new(), |record| {

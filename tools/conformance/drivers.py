@@ -9,6 +9,7 @@ import tempfile
 import threading
 import zlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import cache
 from pathlib import Path
 from typing import Any, Self
 
@@ -66,6 +67,7 @@ def otel_sdk(library: str) -> dict[str, str]:
     return {"OTEL_SDK_FOLDER": str(python_packages("opentelemetry", "opentelemetry-sdk==1.46.2"))}
 
 
+@cache
 def go_program(module: Path, package: str, name: str) -> list[str]:
     """Builds a driver in Go. Returns its command."""
     program = ROOT / "target/clients" / name
@@ -159,9 +161,14 @@ class Driver:
 
     def wait_until(self, what: str, condition: Callable[[], object]) -> None:
         """Waits for a condition. Fails at once if the driver has ended."""
-        wait_for(what, lambda: not self._reader.is_alive() or condition())
-        if not condition():
-            raise Failure(f"the driver ended before {what}")
+
+        def holds() -> object:
+            was_running = self._reader.is_alive()
+            if not (result := condition()) and not was_running:
+                raise Failure(f"the driver ended before {what}")
+            return result
+
+        wait_for(what, holds)
 
     def send(self, messages: Iterable[Json]) -> None:
         """Gives messages to the job `produce`."""

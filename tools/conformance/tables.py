@@ -1,17 +1,18 @@
 """Scenarios of tables, and of readers that resume."""
 
 import base64
-import shutil
 import signal
 import time
-from collections.abc import Callable
+from typing import Any
 
+from .backups import Backup
 from .delays import ask, write
 from .drivers import Driver, Json, encode, message, wait_for
 from .groups import NEVER_MS
 from .trial import Trial, expect
 
 COMPACT = "--config cleanup.policy=compact"
+SHORT_TIMEOUT_MS = 5_000
 Entries = dict[str, str]
 
 
@@ -47,6 +48,26 @@ def wait_for_write(driver: Driver, position: Json) -> Json:
     return ask(driver, "wait_for", partition=position["partition"], offset=position["offset"])
 
 
+def start_impatient(trial: Trial, job: str, address: str = "", **options: Any) -> Driver:
+    """Starts a table or a reader with a short timeout. On a loaded machine, its start may need another attempt."""
+    for _ in range(3):
+        driver = trial.start(job, address, timeout_ms=SHORT_TIMEOUT_MS, **options)
+        if not wait_for_start(driver).get("retriable"):
+            break
+    return driver
+
+
+def wait_for_start(driver: Driver) -> Json:
+    """Returns a table's first answer, a reader's first record, or the error."""
+
+    def found() -> list[Json]:
+        return [event for event in driver.events() if event["event"] != "change"]
+
+    driver.send([{"command": "list"}])
+    driver.wait_until("it has started", found)
+    return found()[0]
+
+
 def table(trial: Trial) -> None:
     """A table loads committed records, applies tombstones, reads its own writes, and follows a trim and a new topic."""
     trial.create_topic("--partitions 1")
@@ -71,7 +92,9 @@ def table(trial: Trial) -> None:
 
     trial.cluster.run(f"topic trim {trial.name} --offset {position['offset']}")
     driver.wait_until("it has dropped the trimmed keys", lambda: len(entries(ask(driver, "list"))) == 2)
-    expect_state(driver, ask(driver, "list"), {"a": "4", "c": "1"}, "after a trim")
+    # The callback comes after the change, and only a wait for a later write includes it.
+    [position] = put(writer, {"d": "1"})
+    expect_state(driver, wait_for_write(driver, position), {"a": "4", "c": "1", "d": "1"}, "after a trim")
 
     trial.cluster.run(f"topic delete {trial.name}")
     trial.create_topic("--partitions 2")
@@ -84,17 +107,28 @@ def table_moved_keys(trial: Trial) -> None:
     """After partitions are added, a running and a new table have the newest value or tombstone of each moved key."""
     trial.create_topic(f"--partitions 2 {COMPACT}")
     writer, keys = trial.start("commands"), [f"key {number}" for number in range(24)]
-    before = put(writer, dict.fromkeys(keys, "old"))
+    late = dict.fromkeys((f"late {number}" for number in range(6)), "old")
+    before, late_before = put(writer, dict.fromkeys(keys, "old")), put(writer, {**late})
     running = trial.start("table")
-    expect(len(entries(ask(running, "list"))), len(keys), "the number of keys")
+    expect(len(entries(ask(running, "list"))), len(keys) + len(late), "the number of keys")
     trial.cluster.run(f"topic alter {trial.name} --partitions 3 --force")
     values: dict[str, str | None] = {key: "new" if at % 2 else None for at, key in enumerate(keys)}
     after = put(writer, values)
-    moves = {(value, new["partition"] > old["partition"]) for value, old, new in zip(values.values(), before, after)
-             if new["partition"] != old["partition"]}
+    moves = {
+        (value, new["partition"] > old["partition"])
+        for value, old, new in zip(values.values(), before, after)
+        if new["partition"] != old["partition"]
+    }
     expect(len(moves), 4, "the kinds of moves: of values and of tombstones, up and down")
+    state = dict.fromkeys(keys[1::2], "new") | late
     for driver in running, trial.start("table"):
-        expect_state(driver, ask(driver, "catch_up"), dict.fromkeys(keys[1::2], "new"), "the table")
+        expect_state(driver, ask(driver, "catch_up"), state, "the table")
+
+    # The running table knows that these writes are later, so it must not drop them silently.
+    written = trial.produce(message("late", key, timestamp_ms=10**12) for key in late).events("written")
+    has_moved = any(one["partition"] != late_before[one["number"]]["partition"] for one in written)
+    expect(has_moved, True, "a key with an old timestamp has moved")
+    expect(ask(running, "catch_up").get("code"), "INVALID_RECORD", "the error after old timestamps")
 
 
 def table_failures(trial: Trial) -> None:
@@ -121,7 +155,7 @@ def table_transaction(trial: Trial) -> None:
     trial.create_topic()
     trial.create_topic(suffix="-out")
     out = f"{trial.name}-out"
-    driver = trial.start("table", topic=out, timeout_ms=5_000)
+    driver = start_impatient(trial, "table", topic=out)
     expect(entries(ask(driver, "list")), {}, "the empty table")
     trial.fill([f"sleep {NEVER_MS}"])
     worker = trial.start("transform", to=out, transactional_id=trial.name)
@@ -140,18 +174,7 @@ def table_transaction(trial: Trial) -> None:
 
 def long_outage(trial: Trial) -> None:
     """A reader resumes, and outlasts its timeout. A table outlasts its tombstones, and then a loss of records."""
-    server, data = trial.cluster.servers["dev"], trial.cluster.data
-    copy = data.with_name(f"{data.name}-copy")
-    trial.stack.callback(shutil.rmtree, copy, ignore_errors=True)
-
-    def restart(change: Callable[[], object]) -> None:
-        server.stop(signal.SIGKILL)
-        change()
-        server.restart()
-
-    def restore() -> None:
-        shutil.rmtree(data)
-        copy.rename(data)
+    backup = Backup(trial, signal.SIGKILL)
 
     def cut_off() -> None:
         proxy.refuses = True
@@ -163,10 +186,11 @@ def long_outage(trial: Trial) -> None:
     trial.create_topic("--partitions 3", "-log")
     for partition in range(3):
         trial.cluster.run(f"produce {log} --partition {partition}", f"{partition}a\n{partition}b\n")
-    writer, proxy, timeout_ms = trial.start("commands"), trial.proxy(), 4_000
+    log_id = trial.cluster.json(f"topic describe {log}")["topic_id"]
+    writer, proxy = trial.start("commands"), trial.proxy()
     put(writer, {"kept": "1", "gone": "1"})
-    driver = trial.start("table", proxy.address, timeout_ms=timeout_ms)
-    reader = trial.start("resume", proxy.address, topic=log, positions={0: 1, 1: 2}, timeout_ms=timeout_ms)
+    driver = start_impatient(trial, "table", proxy.address)
+    reader = start_impatient(trial, "resume", proxy.address, topic=log, topic_id=log_id, offsets={0: 1, 1: 2})
     expect(entries(ask(driver, "list")), {"kept": "1", "gone": "1"}, "the loaded table")
     reader.wait("record", 3)
 
@@ -183,8 +207,8 @@ def long_outage(trial: Trial) -> None:
     # The table must go by the shorter setting. With the longer one, its new load may take any time.
     trial.cluster.run(f"topic alter {trial.name} --config delete.retention.ms=1d")
     trial.cluster.run(f"produce {log} --partition 1", "1c\n")
-    trial.together(lambda: restart(lambda: shutil.copytree(data, copy)))
-    time.sleep(max(began + 1.5 * timeout_ms / 1000 - time.monotonic(), 0))
+    backup.save()
+    time.sleep(max(began + 1.5 * SHORT_TIMEOUT_MS / 1000 - time.monotonic(), 0))
     expect(entries(ask(driver, "list")), {"kept": "1", "gone": "1"}, "the table in the outage")
     proxy.refuses = False
     reader.wait("record", 4)
@@ -196,10 +220,18 @@ def long_outage(trial: Trial) -> None:
     put(writer, {"kept": "lost", "lost": "1"})
     driver.wait_until("it has the records", lambda: len(entries(ask(driver, "list"))) == 3)
     cut_off()
-    trial.together(lambda: restart(restore))
+    backup.restore()
     proxy.refuses = False
     driver.wait_until("it has caught up", lambda: "code" not in ask(driver, "catch_up"))
     expect_state(driver, ask(driver, "list"), {"kept": "1", "busy": "1"}, "after a loss of records")
 
-    for positions, code in ({3: 0}, "UNKNOWN_PARTITION"), ({0: 9}, "OFFSET_OUT_OF_RANGE"):
-        expect(trial.start("resume", topic=log, positions=positions).error()["code"], code, f"resuming at {positions}")
+    def expect_refusal(offsets: dict[int, int], code: str) -> None:
+        refused = trial.start("resume", topic=log, topic_id=log_id, offsets=offsets)
+        expect(refused.error()["code"], code, f"resuming at {offsets}")
+
+    expect_refusal({3: 0}, "UNKNOWN_PARTITION")
+    expect_refusal({0: 9}, "OFFSET_OUT_OF_RANGE")
+    trial.cluster.run(f"topic delete {log}")
+    trial.create_topic("--partitions 1", "-log")
+    trial.cluster.run(f"produce {log}", "a\nb\n")
+    expect_refusal({0: 1}, "OFFSET_OUT_OF_RANGE")

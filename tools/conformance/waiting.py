@@ -1,13 +1,12 @@
 """Scenarios in which the cluster is away: every wait ends, and every failure is told."""
 
-import shutil
 import signal
 import time
-from collections.abc import Callable
 from functools import partial
 
 import servers
 
+from .backups import Backup
 from .drivers import Driver, Json, message, wait_for
 from .groups import NEVER_MS
 from .trial import Trial, expect
@@ -154,18 +153,7 @@ def proxy_variables(trial: Trial) -> None:
 
 def replaced_cluster(trial: Trial) -> None:
     """A producer outlives its cluster, and then an older copy of it. No acknowledged record is lost."""
-    server, data = trial.cluster.servers["dev"], trial.cluster.data
-    copy = data.with_name(f"{data.name}-copy")
-    trial.stack.callback(shutil.rmtree, copy, ignore_errors=True)
-
-    def restart(change: Callable[[], object]) -> None:
-        server.stop()
-        change()
-        server.restart()
-
-    def restore() -> None:
-        shutil.rmtree(data)
-        copy.rename(data)
+    backup = Backup(trial)
 
     def write(producer: Driver, name: str) -> list[str]:
         values = [f"{name} {len(producer.events('written'))} {number}" for number in range(4)]
@@ -178,15 +166,15 @@ def replaced_cluster(trial: Trial) -> None:
     trial.create_topic()
     old = trial.start("produce")
     write(old, "lost")
-    trial.together(lambda: restart(lambda: shutil.rmtree(data)))
+    backup.erase()
     trial.create_topic()
     new = trial.start("produce")
     values = write(new, "new") + write(new, "new") + write(old, "old") + write(new, "new")
     expect(trial.stored(), values, "records of the new cluster")
 
-    trial.together(lambda: restart(lambda: shutil.copytree(data, copy)))
+    backup.save()
     write(old := trial.start("produce"), "lost")
-    trial.together(lambda: restart(restore))
+    backup.restore()
     new = trial.start("produce")
     values += write(new, "newer") + write(new, "newer") + write(old, "older")
     expect(trial.stored(), values, "records of the restored cluster")

@@ -171,7 +171,7 @@ async def read(client):
 
 
 async def resume(client):
-    async for record in client.read(topic, start=job["positions"]):
+    async for record in client.read(topic, start=thalweg.Bookmark(job["topic_id"], job["offsets"])):
         emit_record("record", record)
 
 
@@ -245,12 +245,13 @@ async def administration(client):
 
 
 async def avro(client):
+    old = []
     async with client.producer(topic) as producer:
         for number, line in enumerate(map(json.loads, sys.stdin)):
             subject, schema = f"{topic}-{number}", thalweg.Schema("avro", line["schema"])
             try:
                 if "from" in line:
-                    [record] = [one async for one in client.read(line["from"], until_end=True)]
+                    [record] = old = old or [one async for one in client.read(line["from"], until_end=True)]
                     value = await client.decode(record, schema)
                 else:
                     value = avro_values.value_of(line)

@@ -170,7 +170,7 @@ def read(client):
 
 
 def resume(client):
-    for record in client.read(topic, start=job["positions"]):
+    for record in client.read(topic, start=thalweg.Bookmark(job["topic_id"], job["offsets"])):
         emit_record("record", record)
 
 
@@ -238,12 +238,13 @@ def administration(client):
 
 
 def avro(client):
+    old = []
     with client.producer(topic) as producer:
         for number, line in enumerate(map(json.loads, sys.stdin)):
             subject, schema = f"{topic}-{number}", thalweg.Schema("avro", line["schema"])
             try:
                 if "from" in line:
-                    [record] = client.read(line["from"], until_end=True)
+                    [record] = old = old or list(client.read(line["from"], until_end=True))
                     value = client.decode(record, schema)
                 else:
                     value = avro_values.value_of(line)

@@ -316,7 +316,8 @@ const jobs = {
   },
 
   async resume() {
-    for await (const record of client.read(topic, { start: job.positions })) emitRecord("record", record);
+    const start = { topicId: job.topic_id, offsets: job.offsets };
+    for await (const record of client.read(topic, { start })) emitRecord("record", record);
   },
 
   table: () => runTable(client, job, emit),
@@ -390,13 +391,14 @@ const jobs = {
     const toDate = (text) => new Date(text);
     const kinds = { decimal: String, bytes: Buffer.from, instant: toDate, date: toDate, float: Number };
     const lines = await Array.fromAsync(createInterface({ input: process.stdin }), (line) => JSON.parse(line));
+    const [old] = lines[0].from ? await Array.fromAsync(client.read(lines[0].from, { untilEnd: true })) : [];
     const producer = client.producer(topic);
-    for (const [number, { name, schema: source, from, kind, text }] of lines.entries()) {
+    for (const [number, { name, schema: source, kind, text }] of lines.entries()) {
       const [subject, schema] = [`${topic}-${number}`, { format: "avro", text: source }];
       let value = kind && { a: kinds[kind](text) };
       try {
         if (kind) await client.encode(subject, value, schema);
-        else for await (const old of client.read(from, { untilEnd: true })) value = await client.decode(old, schema);
+        else value = await client.decode(old, schema);
       } catch (error) {
         emit("failed", { name, ...describe(error) });
         continue;

@@ -17,7 +17,7 @@ export type { PartitionsCallback } from "./member.js";
 export { partitionForKey } from "./partitioner.js";
 export type { DeliveryCallback, Producer, SendAllOptions } from "./producer.js";
 export type { Queue, QueuePartition, QueueTenant } from "./queues.js";
-export type { ReadOptions } from "./reader.js";
+export type { Bookmark, ReadOptions } from "./reader.js";
 export type { ConsumerRecord, Data, Header, Job, Message, Position, TopicPartition } from "./record.js";
 export type { BatchOptions, RunOptions } from "./run.js";
 export type { Schema, SchemaReference } from "./schemas.js";

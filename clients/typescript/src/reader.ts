@@ -3,6 +3,7 @@ import { METADATA_AGE_MS, metadata, parseStart, type Start } from "./admin.js";
 import type { Connection } from "./connection.js";
 import { asThalwegError, fromField, ThalwegError } from "./error.js";
 import { Fetcher, Outage } from "./fetcher.js";
+import type { Topic } from "./gen/thalweg/v1/admin_pb.js";
 import { ConsumerService, type ListOffsetsResult, OffsetSpec } from "./gen/thalweg/v1/consumer_pb.js";
 import { skipped } from "./member.js";
 import { parse, toNumber } from "./options.js";
@@ -11,13 +12,18 @@ import { now, sleep } from "./waiting.js";
 
 const RETRY_PAUSE_MS = 200;
 
+/** Where a read without a group resumes. */
+export interface Bookmark {
+  /** The `id` of the topic when the first offset was read. The read fails if the topic has another id. */
+  topicId: string;
+  /** The next offset of each partition. The other partitions start at their first record. */
+  offsets: Record<number, number>;
+}
+
 /** Options for reading without a group. */
 export interface ReadOptions {
-  /**
-   * Where to start in each partition: at one of its ends, at an offset, or at a time. Default: earliest. To resume, map
-   * each partition to its next offset. The other partitions start at their first record.
-   */
-  start?: Start | ReadonlyMap<number, number> | Readonly<Record<number, number>>;
+  /** Where to start in each partition: at one of its ends, at an offset, a time or a bookmark. Default: earliest. */
+  start?: Start | Bookmark;
   /** The partitions to read. Default: all, including those that are added later. */
   partitions?: readonly number[];
   /**
@@ -88,12 +94,9 @@ export class Reader {
 
   async #begin(): Promise<Fetcher> {
     const known = await metadata(this.#connection, this.#topic, undefined, this.#options);
-    const [positions, { untilEnd }] = [parsePositions(this.#options.start), this.#options];
-    const start = positions ? "earliest" : parseStart((this.#options.start ?? "earliest") as Start);
-    const unknown = positions?.keys().find((partition) => !known.partitions[partition]);
-    if (unknown !== undefined) {
-      throw new ThalwegError("UNKNOWN_PARTITION", `the start names ${this.#topic}-${unknown}, which does not exist`);
-    }
+    const { start: given = "earliest", untilEnd } = this.#options;
+    const positions = isBookmark(given) ? offsetsOf(given, known) : undefined;
+    const start = isBookmark(given) ? "earliest" : parseStart(given);
     const fetcher = new Fetcher(this.#connection, this.#topic, known.topicId, this.#options);
     const partitions =
       this.#options.partitions?.map((one) => toNumber("a partition", one)) ??
@@ -194,11 +197,22 @@ export class Reader {
   }
 }
 
-/** Returns the offsets of a start that has one for each partition. */
-function parsePositions(start: ReadOptions["start"]): Map<number, number> | undefined {
-  if (typeof start !== "object") return undefined;
-  // Another object, such as a `Temporal.Instant`, must not pass as one without partitions.
-  if (!types.isMap(start) && (start.constructor?.name ?? "Object") !== "Object") return undefined;
-  const entries = types.isMap(start) ? [...start] : Object.entries(start);
-  return new Map(entries.map(([index, offset]) => [toNumber("a partition", index), toNumber("an offset", offset)]));
+function isBookmark(start: Start | Bookmark): start is Bookmark {
+  return typeof start === "object" && "offsets" in start;
+}
+
+/** Returns the offsets of a bookmark. Refuses one that does not belong to the topic. */
+function offsetsOf({ topicId, offsets }: Bookmark, topic: Topic): Map<number, number> {
+  if (topicId !== topic.topicId) {
+    const text = `the bookmark is not from the present topic ${topic.name}, which may have been created again`;
+    throw new ThalwegError("OFFSET_OUT_OF_RANGE", `${text}; start with a new one`);
+  }
+  // A `Map` must not pass as an object without partitions.
+  const entries: [unknown, unknown][] = types.isMap(offsets) ? [...offsets] : Object.entries(offsets);
+  const found = new Map(
+    entries.map(([index, offset]) => [toNumber("a partition", index), toNumber("an offset", offset)]),
+  );
+  const unknown = found.keys().find((partition) => !topic.partitions[partition]);
+  if (unknown === undefined) return found;
+  throw new ThalwegError("UNKNOWN_PARTITION", `the bookmark names ${topic.name}-${unknown}, which does not exist`);
 }

@@ -86,6 +86,10 @@ export class Copy {
   readonly #maxBytes: number;
   readonly #log: Logger;
   #round = 0;
+  /** The offsets that were read before the running round. */
+  #beforeRound = new Map<number, number>();
+  /** The same for the last complete round. All unread records were written after those below these offsets. */
+  #settled = new Map<number, number>();
   #bytes = 0;
   #hasWarned = false;
 
@@ -107,7 +111,10 @@ export class Copy {
       const previous = this.entries.get(key);
       const latest = previous ?? this.#tombstones.get(key)?.entry;
       if (latest) {
-        if (latest.partition !== entry.partition && isNewer(latest, entry)) continue;
+        if (latest.partition !== entry.partition && isNewer(latest, entry)) {
+          this.#checkOrder(latest, entry);
+          continue;
+        }
         this.#bytes -= size(key, latest);
         this.#tombstones.delete(key);
       }
@@ -121,6 +128,14 @@ export class Copy {
       this.#checkLimits();
       if (changes && (previous || entry.value !== null)) changes.push([key, this.entries.get(key), previous]);
     }
+  }
+
+  /** Refuses to drop an entry that was written after the one with the newer timestamp. */
+  #checkOrder(newer: Entry, { partition, offset }: Entry): void {
+    if (newer.offset >= (this.#settled.get(newer.partition) ?? 0)) return;
+    const place = `offset ${offset} of ${this.#topic}-${partition}`;
+    const text = `${place} has an older timestamp than an earlier record of its key in another partition`;
+    throw new ThalwegError("INVALID_RECORD", `${text}; write the right value with a newer timestamp`);
   }
 
   #checkLimits(): void {
@@ -153,12 +168,14 @@ export class Copy {
   }
 
   /** Notes that the ends of a new round were looked up after all records so far. */
-  beginRound(): void {
+  beginRound(read: ReadonlyMap<number, number>): void {
     this.#round++;
+    this.#beforeRound = new Map(read);
   }
 
   /** Forgets the tombstones from before this round. All older values have been read. */
   endRound(): void {
+    this.#settled = this.#beforeRound;
     for (const [key, { entry, round }] of this.#tombstones) {
       if (round >= this.#round) continue;
       this.#tombstones.delete(key);

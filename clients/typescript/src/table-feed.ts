@@ -128,7 +128,7 @@ export class Feed {
   async #takeBounds(pass: Pass, bounds: Bounds): Promise<void> {
     const { held, progress, fetcher } = pass;
     const before = progress.bounds;
-    if (!progress.round) held.beginRound();
+    if (!progress.round) held.beginRound(progress.offsets);
     progress.noteBounds(bounds);
     for (const [partition, start] of bounds.starts) {
       if (!fetcher.positions.has(partition)) fetcher.seek(partition, BigInt(start));

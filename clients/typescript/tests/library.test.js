@@ -364,7 +364,8 @@ test("a table gives out whole records with their own bytes, until its client is 
   await assert.rejects(table.waitFor(sent), /await the send/);
   await table.waitFor(await sent);
   table.get("ä").value.fill(0);
-  assert.deepEqual([...table], await Array.fromAsync(client.read(topic, { start: new Map([[0, 0]]), untilEnd: true })));
+  const start = { topicId: (await client.describeTopic(topic)).id, offsets: { 0: 0 } };
+  assert.deepEqual([...table], await Array.fromAsync(client.read(topic, { start, untilEnd: true })));
   await own.close();
   assert.throws(() => table.size, { code: "CLOSED" });
 });

@@ -147,7 +147,7 @@ pub use thalweg_tls::{Tls, TlsError};
 pub use thalweg_types::batch::{Header, RecordView};
 pub use thalweg_types::compression::Compression;
 pub use thalweg_types::{
-    ErrorCode, LeaderEpoch, Offset, PartitionId, Retriable, Timestamp, TopicName, TopicPartition,
+    ErrorCode, LeaderEpoch, Offset, PartitionId, Retriable, Timestamp, TopicId, TopicName, TopicPartition,
 };
 pub use transaction::{
     AbortReason, Transaction, TransactionError, TransactionalProducer, TransactionalProducerConfig,

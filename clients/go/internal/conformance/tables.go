@@ -11,8 +11,9 @@ import (
 )
 
 var tableJob struct {
-	Positions map[int32]int64
-	MaxBytes  int `json:"max_bytes"`
+	TopicID  string `json:"topic_id"`
+	Offsets  map[int32]int64
+	MaxBytes int `json:"max_bytes"`
 }
 
 type tableCommand struct {
@@ -33,7 +34,8 @@ func resume(ctx context.Context) error {
 	if err := json.Unmarshal([]byte(os.Args[1]), &tableJob); err != nil {
 		return err
 	}
-	for record, err := range client.Read(ctx, job.Topic, &thalweg.ReadOptions{Start: thalweg.AtOffsets(tableJob.Positions)}) {
+	start := thalweg.AtBookmark(thalweg.Bookmark{TopicID: tableJob.TopicID, Offsets: tableJob.Offsets})
+	for record, err := range client.Read(ctx, job.Topic, &thalweg.ReadOptions{Start: start}) {
 		if err != nil {
 			return err
 		}

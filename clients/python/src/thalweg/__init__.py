@@ -12,7 +12,7 @@ from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReadOptio
 from ._partitioner import partition_for_key
 from ._producer import Producer
 from ._queues import Queue, QueuePartition, QueueTenant
-from ._records import DelayedRecord, Job, Message, Position, Record, TopicPartition
+from ._records import Bookmark, DelayedRecord, Job, Message, Position, Record, TopicPartition
 from ._schemas import Schema, SchemaReference
 from ._subscription import Health
 from ._table import Table
@@ -21,6 +21,7 @@ from ._transaction import Transaction, TransactionalProducer
 from ._worker import Worker
 
 __all__ = [
+    "Bookmark",
     "Cancellation",
     "Change",
     "Client",

@@ -1,11 +1,11 @@
 """The keyword arguments that `Client` and `aio.Client` share."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from datetime import datetime, timedelta
 from os import PathLike
 from typing import Literal, TypedDict
 
-from ._records import TopicPartition
+from ._records import Bookmark, TopicPartition
 
 
 class ClientOptions(TypedDict, total=False):
@@ -102,9 +102,8 @@ class RunOptions(TypedDict, total=False):
 class ReadOptions(TypedDict, total=False):
     """Options for reading without a group."""
 
-    start: Literal["earliest", "latest"] | int | Mapping[int, int] | datetime
-    """Where to start in each partition: at one of its ends, at an offset, or at a time. Default: earliest.
-    To resume, map each partition to its next offset. The other partitions start at their first record."""
+    start: Literal["earliest", "latest"] | int | datetime | Bookmark
+    """Where to start in each partition: at one of its ends, at an offset, a time or a bookmark. Default: earliest."""
     partitions: Sequence[int]
     """The partitions to read. Default: all, including those that are added later."""
     until_end: bool

@@ -1,7 +1,7 @@
 """Reads partitions without a group, with long polls."""
 
 import operator
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from contextlib import suppress
 from datetime import datetime
 
@@ -10,7 +10,7 @@ from ._connection import Connection
 from ._errors import Error, from_field, log
 from ._fetcher import Fetcher, Outage
 from ._options import ReadOptions, check_names
-from ._records import Record, check_time, isolation
+from ._records import Bookmark, Record, check_time, isolation
 from ._waiting import now, sleep
 from .v1 import consumer_pb2
 from .v1.consumer_pb2 import OFFSET_SPEC_EARLIEST, OFFSET_SPEC_LATEST, OFFSET_SPEC_TIMESTAMP
@@ -20,6 +20,18 @@ _METADATA_AGE = 30.0
 _RETRY_PAUSE = 0.2
 
 
+def _checked(bookmark: Bookmark, topic: str, topic_id: str, partitions: int) -> Bookmark:
+    """Refuses a bookmark that does not belong to the topic."""
+    if bookmark.topic_id != topic_id:
+        text = f"the bookmark is not from the present topic {topic}, which may have been created again"
+        raise Error("OFFSET_OUT_OF_RANGE", f"{text}; start with a new one")
+    # JSON turns the partitions into text.
+    offsets = {int(index): operator.index(offset) for index, offset in bookmark.offsets.items()}
+    if unknown := offsets.keys() - range(partitions):
+        raise Error("UNKNOWN_PARTITION", f"the bookmark names {topic}-{min(unknown)}, which does not exist")
+    return Bookmark(topic_id, offsets)
+
+
 class Reader:
     """The positions of one reader."""
 
@@ -27,17 +39,14 @@ class Reader:
         check_names(options, ReadOptions)
         self._connection, self._topic = connection, topic
         self._start = options.get("start", "earliest")
-        if not isinstance(self._start, int | datetime | Mapping) and self._start not in ("earliest", "latest"):
-            kinds = '"earliest", "latest", an offset, offsets by partition or a datetime'
+        if not isinstance(self._start, int | datetime | Bookmark) and self._start not in ("earliest", "latest"):
+            kinds = '"earliest", "latest", an offset, a datetime or a thalweg.Bookmark'
             raise ValueError(f"start must be {kinds}, not {self._start!r}")
         read_uncommitted = options.get("read_uncommitted", False)
         self._isolation = isolation(read_uncommitted)
         known = _admin.metadata(connection, topic)
-        if isinstance(self._start, Mapping):
-            # JSON turns the partitions into text.
-            self._start = {int(index): operator.index(offset) for index, offset in self._start.items()}
-            if unknown := self._start.keys() - range(len(known.partitions)):
-                raise Error("UNKNOWN_PARTITION", f"the start names {topic}-{min(unknown)}, which does not exist")
+        if isinstance(self._start, Bookmark):
+            self._start = _checked(self._start, topic, known.topic_id, len(known.partitions))
         self._fetcher = Fetcher(connection, topic, known.topic_id, read_uncommitted, options.get("filter", ""))
         self._outage = Outage(connection, topic)
         partitions = options.get("partitions", range(len(known.partitions)))
@@ -71,7 +80,7 @@ class Reader:
             return latest
         firsts = self._offsets(partitions, OFFSET_SPEC_EARLIEST)
         for index, earliest in firsts.items():
-            offset = self._start if isinstance(self._start, int) else self._start.get(index, earliest)
+            offset = self._start if isinstance(self._start, int) else self._start.offsets.get(index, earliest)
             if offset < earliest or (offset > latest[index] and self._ends is not None):
                 message = f"{self._topic}-{index} has the offsets {earliest} to {latest[index]}, not {offset}"
                 advice = "; for a time, give a datetime" if isinstance(self._start, int) else ""

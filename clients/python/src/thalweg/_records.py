@@ -48,6 +48,15 @@ class Position(_Place):
     """Whether the record was not stored because of its message id. The offset is then that of the first record."""
 
 
+class Bookmark(NamedTuple):
+    """Where a read without a group resumes."""
+
+    topic_id: str
+    """The `id` of the `Topic` when the first offset was read. The read fails if the topic has another id."""
+    offsets: dict[int, int]
+    """The next offset of each partition. The other partitions start at their first record."""
+
+
 class TopicPartition(NamedTuple):
     """A partition of a topic."""
 

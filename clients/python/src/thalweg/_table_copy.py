@@ -37,6 +37,10 @@ class Copy:
         # The recent tombstones, with the number of their round. Another partition may still bring an older value.
         self._tombstones: dict[bytes, tuple[Record, int]] = {}
         self._round = 0
+        # The offsets that were read before the running round, and before the last complete one.
+        # All unread records were written after those below the settled offsets.
+        self._before_round: dict[int, int] = {}
+        self._settled: dict[int, int] = {}
         self._bytes = 0
         self._has_warned = False
 
@@ -52,6 +56,7 @@ class Copy:
                 latest = tombstones[key][0]
             if latest:
                 if latest.partition != record.partition and _rank(latest) > _rank(record):
+                    self._check_order(latest, record)
                     continue
                 self._bytes -= _size(latest)
                 tombstones.pop(key, None)
@@ -67,6 +72,13 @@ class Copy:
             if changes is not None and (previous or record.value is not None):
                 changes.append(Change(key, held.get(key), previous))
 
+    def _check_order(self, newer: Record, record: Record) -> None:
+        """Refuses to drop a record that was written after the one with the newer timestamp."""
+        if newer.offset < self._settled.get(newer.partition, 0):
+            place = f"offset {record.offset} of {self._topic}-{record.partition}"
+            text = f"{place} has an older timestamp than an earlier record of its key in another partition"
+            raise Error("INVALID_RECORD", f"{text}; write the right value with a newer timestamp")
+
     def _warn_of_missing_key(self, record: Record) -> None:
         if not self._has_warned:
             self._has_warned = True
@@ -80,12 +92,14 @@ class Copy:
             self._bytes -= _size(self.records.pop(change.key))
         return gone
 
-    def begin_round(self) -> None:
+    def begin_round(self, read: dict[int, int]) -> None:
         """Notes that the ends of a new round were looked up after all records so far."""
         self._round += 1
+        self._before_round = read.copy()
 
     def end_round(self) -> None:
         """Forgets the tombstones from before this round. All older values have been read."""
+        self._settled = self._before_round
         for key in [key for key, (_, number) in self._tombstones.items() if number < self._round]:
             self._bytes -= _size(self._tombstones.pop(key)[0])
 

@@ -188,10 +188,10 @@ class Feed:
             outage.endure(failures, bool(chunks))
 
     def _take_bounds(self, bounds: Bounds, held: Copy, progress: Progress, fetcher: Fetcher) -> None:
-        before, had_round = progress.bounds, bool(progress.round)
+        before = progress.bounds
+        if not progress.round:
+            held.begin_round(progress.offsets)
         progress.note_bounds(bounds)
-        if not had_round:
-            held.begin_round()
         for index in range(len(fetcher.positions), len(bounds.starts)):
             fetcher.seek(index, bounds.starts[index])
         if not has_reached(before.starts, bounds.starts):

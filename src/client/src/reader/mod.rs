@@ -248,6 +248,33 @@ impl PartitionReader {
         Ok(())
     }
 
+    /// Like [`assign_topic`](Self::assign_topic), but resumes at stored offsets. The other partitions start at their
+    /// first record. Fails with `OFFSET_OUT_OF_RANGE` if `topic_id`, which was stored with the offsets, is no longer the
+    /// topic's [id](crate::TopicMetadata::id).
+    pub async fn assign_bookmark(
+        &mut self,
+        topic: &str,
+        topic_id: TopicId,
+        offsets: &BTreeMap<PartitionId, Offset>,
+    ) -> Result<(), ReadError> {
+        let metadata = self.client.refresh(topic).await?;
+        if metadata.id != topic_id {
+            let message = format!(
+                "the bookmark is not from the present topic {topic}, which may have been created again; start with a new one"
+            );
+            return Err(ClientError::from(ApiError::new(ErrorCode::OffsetOutOfRange, message)).into());
+        }
+        if let Some(unknown) = offsets.keys().find(|partition| metadata.partition(**partition).is_none()) {
+            return Err(ClientError::from(crate::client::unknown_partition(&metadata, *unknown)).into());
+        }
+        self.assign_topic(topic, Start::Earliest).await?;
+        for (partition, offset) in offsets {
+            let at = TopicPartition::new(metadata.name.clone(), *partition);
+            self.read_from(&at, Some(topic_id), *offset, LeaderEpoch::NONE);
+        }
+        Ok(())
+    }
+
     /// Stops reading all partitions of a topic, and drops their data that was read ahead.
     pub fn unassign_topic(&mut self, topic: &str) {
         let Ok(topic) = TopicName::new(topic) else { return };

@@ -37,14 +37,28 @@ pub(super) struct TableCopy {
     /// The recent tombstones, with the number of their round. Another partition may still bring an older value.
     tombstones: HashMap<Bytes, (Arc<ConsumerRecord>, u64)>,
     round: u64,
+    /// The offsets that were read before the running round.
+    before_round: Offsets,
+    /// The same for the last complete round. All unread records were written after those below these offsets.
+    settled: Offsets,
     bytes: usize,
     has_warned: bool,
 }
 
 impl TableCopy {
     pub(super) fn new(topic: TopicName, max_bytes: usize) -> TableCopy {
-        let (records, tombstones) = Default::default();
-        TableCopy { topic, max_bytes, records, tombstones, round: 0, bytes: 0, has_warned: false }
+        let (records, tombstones, before_round, settled) = Default::default();
+        TableCopy {
+            topic,
+            max_bytes,
+            records,
+            tombstones,
+            round: 0,
+            before_round,
+            settled,
+            bytes: 0,
+            has_warned: false,
+        }
     }
 
     /// Applies the next records of a partition, and adds the changes to the list.
@@ -62,7 +76,12 @@ impl TableCopy {
                 continue;
             };
             let latest = held.get(key).or_else(|| self.tombstones.get(key).map(|(tombstone, _)| tombstone));
-            if latest.is_some_and(|one| one.partition != record.partition && rank(one) > rank(&record)) {
+            if let Some(newer) =
+                latest.filter(|one| one.partition != record.partition && rank(one) > rank(&record))
+            {
+                if self.settled.get(&newer.partition).is_some_and(|end| newer.offset < *end) {
+                    return Err(TableError::OlderTimestamp { at: record.at(), offset: record.offset });
+                }
                 continue;
             }
             self.bytes = self.bytes + size(&record) - latest.map_or(0, |one| size(one));
@@ -100,12 +119,14 @@ impl TableCopy {
     }
 
     /// Notes that the ends of a new round are looked up after all records so far.
-    pub(super) fn begin_round(&mut self) {
+    pub(super) fn begin_round(&mut self, read: &Offsets) {
         self.round += 1;
+        self.before_round.clone_from(read);
     }
 
     /// Forgets the tombstones from before this round. All older values have been read.
     pub(super) fn end_round(&mut self) {
+        self.settled.clone_from(&self.before_round);
         for (_, (tombstone, _)) in self.tombstones.extract_if(|_, (_, round)| *round < self.round) {
             self.bytes -= size(&tombstone);
         }

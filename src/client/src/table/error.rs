@@ -31,6 +31,17 @@ pub enum TableError {
         /// The offset after the lost records.
         next: Offset,
     },
+    /// The order of writes contradicts the timestamps, by which a new table would choose.
+    #[error(
+        "offset {offset} of {at} has an older timestamp than an earlier record of its key in another partition; write \
+         the right value with a newer timestamp"
+    )]
+    OlderTimestamp {
+        /// The partition of the later record.
+        at: TopicPartition,
+        /// Its offset.
+        offset: Offset,
+    },
     /// Several loads in a row may have missed tombstones.
     #[error("loading {topic} takes longer than its delete.retention.ms; raise that setting")]
     SlowLoad {
@@ -64,6 +75,7 @@ impl TableError {
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             TableError::RecordsLost { .. } => Some(ErrorCode::StorageError),
+            TableError::OlderTimestamp { .. } => Some(ErrorCode::InvalidRecord),
             TableError::SlowLoad { .. } => Some(ErrorCode::InvalidConfig),
             TableError::Read(error) => error.code(),
             TableError::Full { .. }

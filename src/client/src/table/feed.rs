@@ -167,7 +167,7 @@ impl Feed {
             return;
         }
         if pass.progress.round.is_none() {
-            pass.copy.begin_round();
+            pass.copy.begin_round(&pass.progress.offsets);
         }
         let (client, topic, read) = (self.client.clone(), self.topic.clone(), pass.progress.offsets.clone());
         pass.lookup = Some(Box::pin(async move { (look_up(&client, topic.as_str()).await, read) }));

@@ -18,6 +18,9 @@ import (
 
 type line struct{ Name, Schema, From, Kind, Text string }
 
+// old is the record that all lines with From decode.
+var old *thalweg.Record
+
 func check(err error) {
 	if err != nil {
 		log.Fatal(err)
@@ -49,11 +52,14 @@ func encode(ctx context.Context, client *thalweg.Client, subject string, given l
 	if given.From == "" {
 		return client.Encode(ctx, subject, map[string]any{"a": valueOf(given)}, schema)
 	}
-	var value any
-	for record, err := range client.Read(ctx, given.From, &thalweg.ReadOptions{UntilEnd: true}) {
-		if err := client.DecodeAs(ctx, get(record, err), schema, &value); err != nil {
-			return nil, err
+	if old == nil {
+		for record, err := range client.Read(ctx, given.From, &thalweg.ReadOptions{UntilEnd: true}) {
+			old = get(record, err)
 		}
+	}
+	var value any
+	if err := client.DecodeAs(ctx, old, schema, &value); err != nil {
+		return nil, err
 	}
 	return get(client.Encode(ctx, subject, value, schema)), nil
 }
