@@ -98,8 +98,8 @@ def table(trial: Trial) -> None:
 
     trial.cluster.run(f"topic delete {trial.name}")
     trial.create_topic("--partitions 2")
-    [written] = trial.produce([message("new", "c")]).events("written")
-    expect_state(driver, wait_for_write(driver, written), {"c": "new"}, "the new topic")
+    trial.cluster.run(f"produce {trial.name} --partition 0 --key-separator |", "c|new\n")
+    expect_state(driver, wait_for_write(driver, {"partition": 0, "offset": 0}), {"c": "new"}, "the new topic")
     driver.finish()
 
 
