@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"strconv"
+	"strings"
 	"time"
 
 	pb "github.com/thalweg-dev/thalweg/clients/go/thalwegv1"
@@ -35,6 +36,9 @@ func (c *Client) lookUp(ctx context.Context, topic string) (*bounds, *Error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkRetention(topic, known.Configs); err != nil {
+		return nil, err
+	}
 	found.topicID = known.TopicId
 	if ms, err := strconv.ParseInt(known.Configs["delete.retention.ms"], 10, 64); err == nil {
 		// A duration has at most 292 years.
@@ -55,6 +59,19 @@ func (c *Client) lookUp(ctx context.Context, topic string) (*bounds, *Error) {
 		found.starts[one.Partition], found.ends[one.Partition] = one.GetLogStartOffset(), max(one.Offset, one.GetAcknowledgedEndOffset())
 	}
 	return found, nil
+}
+
+// checkRetention refuses a topic whose retention deletes the latest records of keys, unless "compact,delete" asks for that.
+func checkRetention(topic string, configs map[string]string) *Error {
+	policy, hasPolicy := configs["cleanup.policy"]
+	size, hasSize := configs["retention.bytes"]
+	hasLimit := configs["retention.ms"] != "-1" || (hasSize && !strings.HasPrefix(size, "-"))
+	if hasLimit && (!hasPolicy || policy == "delete") {
+		text := "a table of %s would lack the keys that retention deletes; set cleanup.policy=compact on the topic, " +
+			"or keep its records for ever with retention.ms=-1 and retention.bytes=-1"
+		return &Error{Code: "INVALID_CONFIG", Message: fmt.Sprintf(text, topic)}
+	}
+	return nil
 }
 
 // hasReached tells whether each of these partitions is read up to its end.

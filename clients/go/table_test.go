@@ -2,11 +2,18 @@ package thalweg
 
 import (
 	"context"
+	"crypto/rand"
 	"testing"
 )
 
+func withCompactedTopic(t *testing.T) (*Client, string) {
+	client, topic := connect(t), rand.Text()
+	must(t, client.CreateTopic(t.Context(), topic, &TopicOptions{Configs: map[string]string{"cleanup.policy": "compact"}}))
+	return client, topic
+}
+
 func TestTableOutlivesItsContextAndFailsAtAPanic(t *testing.T) {
-	client, topic := withTopic(t)
+	client, topic := withCompactedTopic(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	table, err := client.Table(ctx, topic, &TableOptions{OnChange: func(change Change) error {
 		if string(change.Key) == "panic" {
@@ -33,7 +40,7 @@ func TestTableOutlivesItsContextAndFailsAtAPanic(t *testing.T) {
 }
 
 func TestTableEndsWithItsClient(t *testing.T) {
-	client, topic := withTopic(t)
+	client, topic := withCompactedTopic(t)
 	table, err := client.Table(t.Context(), topic, nil)
 	must(t, err)
 	must(t, client.Close())

@@ -70,7 +70,7 @@ def wait_for_start(driver: Driver) -> Json:
 
 def table(trial: Trial) -> None:
     """A table loads committed records, applies tombstones, reads its own writes, and follows a trim and a new topic."""
-    trial.create_topic("--partitions 1")
+    trial.create_topic("--partitions 1 --config retention.ms=-1")
     writer = trial.start("commands")
     put(writer, {"a": "1", "b": "1", "gone": "1"})
     write(writer, message("no key"), message("", ""), message(b"\xff\x00", b"\xfe\x00"))
@@ -97,9 +97,12 @@ def table(trial: Trial) -> None:
     expect_state(driver, wait_for_write(driver, position), {"a": "4", "c": "1", "d": "1"}, "after a trim")
 
     trial.cluster.run(f"topic delete {trial.name}")
-    trial.create_topic("--partitions 2")
+    trial.create_topic(f"--partitions 2 {COMPACT},delete --config retention.ms=-1 --config retention.bytes=1GiB")
     trial.cluster.run(f"produce {trial.name} --partition 0 --key-separator |", "c|new\n")
     expect_state(driver, wait_for_write(driver, {"partition": 0, "offset": 0}), {"c": "new"}, "the new topic")
+
+    trial.cluster.run(f"topic alter {trial.name} --config cleanup.policy=delete")
+    driver.wait_until("it refuses the limit of size", lambda: ask(driver, "list").get("code") == "INVALID_CONFIG")
     driver.finish()
 
 
@@ -132,9 +135,14 @@ def table_moved_keys(trial: Trial) -> None:
 
 
 def table_failures(trial: Trial) -> None:
-    """A table that is full, or whose callback fails, fails each read with the cause."""
+    """A table that is full, or whose callback fails, fails each read with the cause. A default topic is refused."""
     expect(trial.start("table").error()["code"], "UNKNOWN_TOPIC", "without a topic")
-    trial.create_topic(COMPACT)
+    trial.create_topic()
+    refusal = trial.start("table").error()
+    expect((refusal["code"], refusal["retriable"]), ("INVALID_CONFIG", False), "with the default retention")
+    for remedy in "cleanup.policy=compact", "retention.ms=-1":
+        expect(remedy in refusal["message"], True, f"the refusal names {remedy}")
+    trial.cluster.run(f"topic alter {trial.name} {COMPACT}")
     writer = trial.start("commands")
     small, failing = trial.start("table", max_bytes=10_000), trial.start("table")
     for _ in range(5):
@@ -153,7 +161,7 @@ def table_failures(trial: Trial) -> None:
 def table_transaction(trial: Trial) -> None:
     """A table has not caught up while an open transaction hides acknowledged records. It fails without its topic."""
     trial.create_topic()
-    trial.create_topic(suffix="-out")
+    trial.create_topic("--config cleanup.policy=", "-out")
     out = f"{trial.name}-out"
     driver = start_impatient(trial, "table", topic=out)
     expect(entries(ask(driver, "list")), {}, "the empty table")

@@ -28,7 +28,7 @@ else:
 class Tables(unittest.IsolatedAsyncioTestCase):
     def setUp(self) -> None:
         self.client, self.topic = self.enterContext(thalweg.Client()), uuid.uuid4().hex
-        self.client.create_topic(self.topic)
+        self.client.create_topic(self.topic, configs={"retention.ms": "-1"})
         self.producer = self.client.producer(self.topic)
         self.producer.send("1", key="a").result()
 

@@ -37,6 +37,7 @@ export async function lookUp(
 ): Promise<Bounds> {
   const at = Date.now();
   const { topicId, configs, partitions } = await metadata(connection, topic, deadline, { signal });
+  checkRetention(topic, configs);
   const id = Buffer.from(topicId, "hex");
   const request = {
     partitions: partitions.map(({ partition }) => ({ topic, topicId: id, partition })),
@@ -53,6 +54,18 @@ export async function lookUp(
     starts: new Map(results.map((one) => [one.partition, Number(one.logStartOffset ?? 0)])),
     ends: new Map(results.map((one) => [one.partition, Number(one.acknowledgedEndOffset ?? one.offset)])),
   };
+}
+
+/** Refuses a topic whose retention deletes the latest records of keys, unless `compact,delete` asks for that. */
+function checkRetention(topic: string, configs: Record<string, string>): void {
+  const hasLimit = configs["retention.ms"] !== "-1" || Number(configs["retention.bytes"] ?? -1) >= 0;
+  if (hasLimit && (configs["cleanup.policy"] ?? "delete") === "delete") {
+    throw new ThalwegError(
+      "INVALID_CONFIG",
+      `a table of ${topic} would lack the keys that retention deletes; set cleanup.policy=compact on the topic, ` +
+        "or keep its records for ever with retention.ms=-1 and retention.bytes=-1",
+    );
+  }
 }
 
 /** Whether each of these partitions is read up to its end. */

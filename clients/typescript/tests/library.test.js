@@ -359,6 +359,8 @@ test("a returned error counts as thrown", async () => {
 
 test("a table gives out whole records with their own bytes, until its client is closed", async () => {
   const own = new Client();
+  topic = randomUUID();
+  await client.createTopic(topic, { configs: { "cleanup.policy": "compact" } });
   const table = await own.table(topic);
   const sent = client.producer(topic).send({ key: "ä", value: "1", headers: { empty: "", none: null } });
   await assert.rejects(table.waitFor(sent), /await the send/);

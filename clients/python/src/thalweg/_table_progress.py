@@ -37,6 +37,7 @@ def look_up(connection: Connection, topic: str, deadline: float | None = None) -
     """Returns the bounds of the topic that has this name now."""
     at = time.time()
     known = _admin.metadata(connection, topic, deadline)
+    _check_retention(topic, known.configs)
     request = consumer_pb2.ListOffsetsRequest(isolation_level=isolation(read_uncommitted=True))
     for index in range(len(known.partitions)):
         request.partitions.add(topic=topic, topic_id=bytes.fromhex(known.topic_id), partition=index)
@@ -48,6 +49,17 @@ def look_up(connection: Connection, topic: str, deadline: float | None = None) -
     starts = {one.partition: one.log_start_offset for one in results}
     ends = {one.partition: max(one.offset, one.acknowledged_end_offset) for one in results}
     return Bounds(at, known.topic_id, tombstone_seconds, starts, ends)
+
+
+def _check_retention(topic: str, configs: Mapping[str, str]) -> None:
+    """Refuses a topic whose retention deletes the latest records of keys, unless `compact,delete` asks for that."""
+    has_limit = configs.get("retention.ms") != "-1" or int(configs.get("retention.bytes", -1)) >= 0
+    if has_limit and configs.get("cleanup.policy", "delete") == "delete":
+        raise Error(
+            "INVALID_CONFIG",
+            f"a table of {topic} would lack the keys that retention deletes; set cleanup.policy=compact on the topic, "
+            "or keep its records for ever with retention.ms=-1 and retention.bytes=-1",
+        )
 
 
 def has_reached(offsets: Mapping[int, int], ends: Mapping[int, int]) -> bool:

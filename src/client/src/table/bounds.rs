@@ -8,7 +8,7 @@ use crate::{Client, ClientError, proto};
 use bytes::Bytes;
 use std::time::{Duration, SystemTime};
 use thalweg_proto::ApiError;
-use thalweg_types::{Offset, PartitionId, TopicId};
+use thalweg_types::{ErrorCode, Offset, PartitionId, TopicId};
 
 const DEFAULT_TOMBSTONE_LIFE: Duration = Duration::from_hours(24);
 
@@ -43,10 +43,28 @@ pub(super) async fn describe(client: &Client, topic: &str) -> Result<(TopicId, p
     Ok((id, found))
 }
 
+/// Refuses a topic whose retention deletes the latest records of keys. With `compact,delete`, the user has chosen that.
+fn check_retention(topic: &proto::Topic) -> Result<(), ApiError> {
+    // The metadata has only the settings that are set on the topic.
+    let setting = |key: &str| topic.configs.get(key).map(String::as_str);
+    let has_limit = setting("retention.ms") != Some("-1")
+        || setting("retention.bytes").is_some_and(|bytes| !bytes.starts_with('-'));
+    if has_limit && setting("cleanup.policy").is_none_or(|policy| policy == "delete") {
+        let message = format!(
+            "a table of {} would lack the keys that retention deletes; set cleanup.policy=compact on the topic, or \
+             keep its records for ever with retention.ms=-1 and retention.bytes=-1",
+            topic.name
+        );
+        return Err(ApiError::new(ErrorCode::InvalidConfig, message));
+    }
+    Ok(())
+}
+
 /// Returns the bounds of the topic that has this name now.
 pub(super) async fn look_up(client: &Client, topic: &str) -> Result<Bounds, ClientError> {
     let at = SystemTime::now();
     let (topic_id, described) = describe(client, topic).await?;
+    check_retention(&described)?;
     let asked = described.partitions.iter().map(|one| proto::ListOffsetsPartition {
         topic: topic.to_owned(),
         topic_id: Bytes::copy_from_slice(&topic_id.0),

@@ -59,7 +59,7 @@ pub enum TableError {
     /// The table's task has ended with its runtime.
     #[error("the table is closed, because its runtime has ended")]
     Closed,
-    /// The topic cannot be read.
+    /// The topic cannot be read, or its retention would delete keys.
     #[error(transparent)]
     Read(#[from] ReadError),
 }

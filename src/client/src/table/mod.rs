@@ -90,6 +90,7 @@ pub struct Table {
 
 impl Client {
     /// Loads the latest record of each key into memory, and returns a table that follows the topic.
+    /// The topic must be compacted, or keep its records for ever.
     pub async fn table(&self, topic: &str, config: TableConfig) -> Result<Table, TableError> {
         if config.max_bytes == 0 {
             return Err(ClientError::from(ConfigError::new("max_bytes", "it must be positive")).into());
