@@ -15,16 +15,15 @@ const MAX_DEPTH: usize = 200;
 /// The steps that one pair of types counts for. Its result stays in memory.
 const STEPS_OF_PAIR: usize = 50;
 
-/// The work that a request may still do, and the warnings that its comparisons have found.
+/// The work that a request may still do.
 #[derive(Debug)]
 pub(crate) struct Budget {
     steps: usize,
-    warnings: Vec<String>,
 }
 
 impl Default for Budget {
     fn default() -> Budget {
-        Budget { steps: MAX_STEPS, warnings: Vec::new() }
+        Budget { steps: MAX_STEPS }
     }
 }
 
@@ -36,21 +35,6 @@ impl Budget {
 
     pub(crate) fn is_spent(&self) -> bool {
         self.steps == 0
-    }
-
-    /// Notes a difference that is compatible, but can change the meaning of values.
-    pub(crate) fn warn(&mut self, warning: fmt::Arguments<'_>) {
-        if self.warnings.len() < MAX_PROBLEMS {
-            let warning = shortened(&warning.to_string(), 400);
-            if !self.warnings.contains(&warning) {
-                self.warnings.push(warning);
-            }
-        }
-    }
-
-    /// Returns the warnings since the last call.
-    pub(crate) fn take_warnings(&mut self) -> Vec<String> {
-        std::mem::take(&mut self.warnings)
     }
 }
 

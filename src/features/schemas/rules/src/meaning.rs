@@ -15,8 +15,24 @@ pub(crate) enum ReaderIs<'a, T> {
     Older,
     /// The version after the writer's.
     Next,
-    /// A later version. `previous` is the version before it.
-    Later { previous: &'a T },
+    /// A later version. `previous` is the version before it, and `after_writer` the one after the writer's.
+    Later { previous: &'a T, after_writer: &'a T },
+}
+
+impl<'a, T> ReaderIs<'a, T> {
+    /// The same place with a part of each schema. A schema without that part does not count as a version.
+    pub(crate) fn with_parts<U>(self, part: impl Fn(&'a T) -> Option<&'a U>) -> ReaderIs<'a, U> {
+        match self {
+            ReaderIs::Older => ReaderIs::Older,
+            ReaderIs::Next => ReaderIs::Next,
+            ReaderIs::Later { previous, after_writer } => match part(previous) {
+                Some(previous) => {
+                    ReaderIs::Later { previous, after_writer: part(after_writer).unwrap_or(previous) }
+                }
+                None => ReaderIs::Next,
+            },
+        }
+    }
 }
 
 /// One field whose values are misread.

@@ -105,9 +105,10 @@ impl Parsed {
         }
     }
 
-    /// Whether [`misreadings`](Self::misreadings) can find any. JSON has its names and numbers as they were meant.
+    /// Whether [`misreadings`](Self::misreadings) can find any. JSON has its names and numbers as they were meant, but
+    /// not their units.
     pub(crate) fn can_misread(&self) -> bool {
-        !matches!(self.types, Types::Json(_))
+        if let Types::Json(types) = &self.types { json::has_units(types) } else { true }
     }
 
     /// The fields of `writer` whose values a reader with this schema takes for other values.
@@ -119,18 +120,20 @@ impl Parsed {
     ) -> Result<Vec<Misreading>, ApiError> {
         match (&self.types, &writer.types) {
             (Types::Avro(reader), Types::Avro(writer)) => {
-                Ok(avro::misreadings(reader, writer, matches!(reader_is, ReaderIs::Older), budget)?.0)
+                let reader_is = reader_is.with_parts(|other| match &other.types {
+                    Types::Avro(types) => Some(types),
+                    _ => None,
+                });
+                Ok(avro::misreadings(reader, writer, reader_is, budget)?.0)
             }
             (Types::Protobuf(reader), Types::Protobuf(writer)) => {
-                let reader_is = match reader_is {
-                    ReaderIs::Older => ReaderIs::Older,
-                    ReaderIs::Later { previous: Parsed { types: Types::Protobuf(previous), .. } } => {
-                        ReaderIs::Later { previous }
-                    }
-                    _ => ReaderIs::Next,
-                };
+                let reader_is = reader_is.with_parts(|other| match &other.types {
+                    Types::Protobuf(file) => Some(file),
+                    _ => None,
+                });
                 Ok(protobuf::misreadings(reader, writer, reader_is, budget)?.0)
             }
+            (Types::Json(reader), Types::Json(writer)) => Ok(json::misreadings(reader, writer, budget)?.0),
             _ => Ok(Vec::new()),
         }
     }

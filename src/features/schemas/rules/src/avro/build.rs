@@ -118,11 +118,11 @@ impl<'a> Builder<'a> {
             strings(&schema["symbols"]).ok_or_else(|| invalid("\"symbols\" must be a list of names"))?;
         let positions = self.positions("symbol", symbols.iter())?;
         let default = &schema["default"];
-        let has_default = default.as_str().is_some_and(|symbol| positions.contains_key(symbol));
-        if default.is_string() && !has_default {
+        let symbol = default.as_str().filter(|symbol| positions.contains_key(*symbol)).map(str::to_owned);
+        if default.is_string() && symbol.is_none() {
             self.note_broken_rule(format_args!("the default {default} is not a symbol of its enum"));
         }
-        Ok(Enum { symbols, positions, has_default })
+        Ok(Enum { symbols, positions, default: symbol })
     }
 
     fn record(&mut self, schema: &'a Value) -> Result<Record, ApiError> {

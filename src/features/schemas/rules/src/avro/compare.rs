@@ -1,12 +1,12 @@
 //! Whether a reader can read a writer's data, by Avro's rules for schema resolution.
 //!
-//! As in Avro's Java library, logical types do not decide that. The same walk finds the [`misreadings`].
+//! As in Avro's Java library, logical types do not decide that. The same walk finds the [`matches()`], whose meaning is
+//! checked elsewhere.
 
 use super::meaning::misreading;
 use super::simple::{self, JsonOrigin};
 use super::types::{Enum, Field, Kind, ROOT, Record, Type, TypeId, Types};
 use crate::compare::{Budget, Pairs, Problems};
-use crate::meaning::Misreadings;
 use crate::shortened;
 use std::collections::BTreeSet;
 use std::mem::discriminant;
@@ -16,29 +16,20 @@ pub(crate) fn compare(reader: &Types, writer: &Types, budget: &mut Budget) -> Re
     Comparison::new(reader, writer, budget).types(ROOT, ROOT)
 }
 
-/// The fields that the reader can read, but whose values it takes for other values.
-pub(crate) fn misreadings(
-    reader: &Types,
-    writer: &Types,
-    is_reader_older: bool,
-    budget: &mut Budget,
-) -> Result<Misreadings, ApiError> {
+/// The types whose values the reader can take for other values: records, enums with a default, and those with a
+/// [`misreading`].
+pub(super) fn matches(reader: &Types, writer: &Types, budget: &mut Budget) -> Result<Vec<Match>, ApiError> {
     let mut comparison = Comparison::new(reader, writer, budget);
     comparison.types(ROOT, ROOT)?;
-    let mut found = Misreadings::default();
-    for Misread { reader, writer, path, why } in comparison.misread {
-        let older = if is_reader_older { reader } else { writer };
-        found.add(older.0.to_string(), &path, why, budget)?;
-    }
-    Ok(found)
+    Ok(comparison.matches)
 }
 
-/// Two types whose values differ in their meaning.
-struct Misread {
-    reader: TypeId,
-    writer: TypeId,
-    path: String,
-    why: String,
+/// A type of the writer, and the type as which it is read.
+pub(super) struct Match {
+    pub(super) reader: TypeId,
+    pub(super) writer: TypeId,
+    /// The reader's fields that lead to it, with dots between them.
+    pub(super) path: String,
 }
 
 struct Comparison<'a> {
@@ -47,12 +38,12 @@ struct Comparison<'a> {
     /// The reader's fields that lead to the current types.
     path: Vec<&'a str>,
     pairs: Pairs<'a, [TypeId; 2]>,
-    misread: Vec<Misread>,
+    matches: Vec<Match>,
 }
 
 impl<'a> Comparison<'a> {
     fn new(reader: &'a Types, writer: &'a Types, budget: &'a mut Budget) -> Self {
-        Comparison { reader, writer, path: Vec::new(), pairs: Pairs::new(budget), misread: Vec::new() }
+        Comparison { reader, writer, path: Vec::new(), pairs: Pairs::new(budget), matches: Vec::new() }
     }
 
     fn types(&mut self, reader: TypeId, writer: TypeId) -> Result<Problems, ApiError> {
@@ -75,12 +66,20 @@ impl<'a> Comparison<'a> {
             (Kind::Array(read), Kind::Array(written)) | (Kind::Map(read), Kind::Map(written)) => {
                 self.types(*read, *written)
             }
-            (Kind::Record(read), Kind::Record(written)) => self.records(read, written),
+            (Kind::Record(read), Kind::Record(written)) => {
+                self.add_match(reader_id, writer_id)?;
+                self.records(read, written)
+            }
             (Kind::Fixed(read), Kind::Fixed(written)) if read != written => {
                 Ok(Problems::of(format_args!("the reader's size is {read}, and the writer's {written}")))
             }
-            (Kind::Enum(read), Kind::Enum(written)) if !read.has_default => self.symbols(read, written),
-            _ => self.check_meaning(reader_id, writer_id).map(|()| Problems::default()),
+            (Kind::Enum(read), Kind::Enum(written)) if read.default.is_none() => self.symbols(read, written),
+            (read, _) => {
+                if matches!(read, Kind::Enum(_)) || misreading(reader, writer).is_some() {
+                    self.add_match(reader_id, writer_id)?;
+                }
+                Ok(Problems::default())
+            }
         }
     }
 
@@ -185,18 +184,17 @@ impl<'a> Comparison<'a> {
         })
     }
 
-    fn check_meaning(&mut self, reader: TypeId, writer: TypeId) -> Result<(), ApiError> {
-        let Some(why) = misreading(&self.reader[reader], &self.writer[writer]) else { return Ok(()) };
+    fn add_match(&mut self, reader: TypeId, writer: TypeId) -> Result<(), ApiError> {
         let path = Vec::from_iter(self.path.iter().map(|name| shortened(name, 100))).join(".");
-        // The texts stay in memory.
-        self.pairs.budget.spend(path.len() + why.len())?;
-        self.misread.push(Misread { reader, writer, path, why });
+        // The text stays in memory.
+        self.pairs.budget.spend(path.len())?;
+        self.matches.push(Match { reader, writer, path });
         Ok(())
     }
 }
 
 /// The writer's fields that a field of the reader can stand for.
-fn sources<'w>(field: &Field, writer: &'w Record) -> Vec<&'w Field> {
+pub(super) fn sources<'w>(field: &Field, writer: &'w Record) -> Vec<&'w Field> {
     // A field that has not changed stands for itself, even if another field has the name of its alias.
     if let Some(same) = writer.field(&field.name).filter(|same| same.aliases == field.aliases) {
         return vec![same];

@@ -1,12 +1,64 @@
-//! The pairs of types that Avro's rules resolve, although the reader gets other values than the writer has meant.
+//! The changes that Avro's rules resolve, although the reader gets other values than the writer has meant.
 
+use super::compare::{Match, matches};
 use super::decimal::Decimal;
+use super::fields;
 use super::time::TimeType;
-use super::types::{Kind, Logical, Type};
+use super::types::{Enum, Kind, Logical, Type, Types};
+use crate::compare::Budget;
+use crate::meaning::{Misreadings, ReaderIs};
 use num_bigint::BigInt;
+use thalweg_proto::ApiError;
 
 /// The most digits of a number in an example.
 const EXAMPLE_DIGITS: usize = 100;
+
+/// The fields that the reader can read, but whose values it takes for other values.
+pub(crate) fn misreadings(
+    reader: &Types,
+    writer: &Types,
+    reader_is: ReaderIs<'_, Types>,
+    budget: &mut Budget,
+) -> Result<Misreadings, ApiError> {
+    let is_reader_older = matches!(reader_is, ReaderIs::Older);
+    let matched = matches(reader, writer, budget)?;
+    let mut found = Misreadings::default();
+    for Match { reader: read, writer: written, path } in &matched {
+        let older = if is_reader_older { read.0 } else { written.0 };
+        if let Some(why) = misreading(&reader[*read], &writer[*written]) {
+            found.add(older.to_string(), path, why, budget)?;
+        }
+        // An enum has its default so that older readers can take symbols that are added later.
+        if !is_reader_older
+            && let (Kind::Enum(read), Kind::Enum(written)) = (&reader[*read].kind, &writer[*written].kind)
+        {
+            budget.spend(written.symbols.len())?;
+            for (symbol, why) in lost_symbols(read, written) {
+                found.add(format!("{older}#{symbol}"), path, why, budget)?;
+            }
+        }
+    }
+    if let ReaderIs::Later { previous, after_writer } = reader_is {
+        let schemas = |earlier| fields::Schemas { reader, earlier, writer };
+        schemas(previous).find_changes(&matched, "previous", &mut found, budget)?;
+        // A field or its default can be removed, and return in a later version.
+        if !std::ptr::eq(previous, after_writer) {
+            schemas(after_writer).find_changes(&matched, "first", &mut found, budget)?;
+        }
+    }
+    Ok(found)
+}
+
+/// The writer's symbols that the reader takes for its default, each with a description.
+fn lost_symbols<'a>(reader: &'a Enum, writer: &'a Enum) -> impl Iterator<Item = (&'a String, String)> {
+    writer.symbols.iter().filter(|symbol| !reader.positions.contains_key(*symbol)).filter_map(|symbol| {
+        let default = reader.default.as_ref()?;
+        Some((
+            symbol,
+            format!("the reader's enum lacks a symbol, so {symbol} is read as {default} (keep the symbol)"),
+        ))
+    })
+}
 
 /// The cause of a misreading, with an example. `None` if all values keep their meaning.
 pub(super) fn misreading(reader: &Type, writer: &Type) -> Option<String> {
@@ -22,6 +74,15 @@ pub(super) fn misreading(reader: &Type, writer: &Type) -> Option<String> {
         )),
         (Some(Logical::Time(read)), Some(Logical::Time(written))) if read != written => {
             Some(of_times(read, written))
+        }
+        // A number of the same type can have been that time all along. An int is too small for that.
+        (Some(Logical::Time(read)), None)
+            if matches!((&reader.kind, &writer.kind), (Kind::Long, Kind::Int)) =>
+        {
+            let taken = read.text(1_800_000_000)?;
+            Some(format!(
+                "the writer has a plain int and the reader {read}, so 1800000000 is read as {taken}"
+            ))
         }
         _ => of_promotion(&reader.kind, &writer.kind),
     }

@@ -6,6 +6,7 @@ mod compare;
 mod data;
 mod decimal;
 mod digits;
+mod fields;
 mod from_json;
 mod meaning;
 mod print;
@@ -16,8 +17,9 @@ mod time;
 mod to_json;
 mod types;
 
-pub(crate) use compare::{compare, misreadings};
+pub(crate) use compare::compare;
 pub(crate) use data::Codec;
+pub(crate) use meaning::misreadings;
 pub(crate) use print::{may_have_ambiguous_name, type_names};
 pub(crate) use types::Types;
 

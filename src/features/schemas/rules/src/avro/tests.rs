@@ -3,6 +3,7 @@
 use super::Codec;
 use crate::compare::Budget;
 use crate::data::{Steps, Times};
+use crate::meaning::ReaderIs;
 use crate::parsed::{Forms, Referenced};
 
 fn json(text: &str) -> String {
@@ -58,7 +59,7 @@ fn misread(writer: &str, reader: &str) -> String {
     let mut budget = Budget::default();
     let problems = super::compare(&reader, &writer, &mut budget).unwrap();
     assert!(problems.is_empty(), "{problems:?}");
-    let found = super::misreadings(&reader, &writer, false, &mut budget).unwrap();
+    let found = super::misreadings(&reader, &writer, ReaderIs::Next, &mut budget).unwrap();
     Vec::from_iter(found.0.into_iter().map(|one| one.description)).join("\n")
 }
 
@@ -135,6 +136,7 @@ fn a_misreading_has_its_field_and_an_example() {
         (logical("long", "timestamp-micros"), millis.clone(), "is read as a time that is out of range"),
         (debezium("Timestamp"), debezium("MicroTimestamp"), "a local timestamp in milliseconds"),
         (logical("int", "date"), millis.clone(), "2026-01-31 is read as 1970-01-01T00:00:20.484Z"),
+        ("'int'".to_owned(), millis.clone(), "1800000000 is read as 1970-01-21T20:00:00.000Z"),
         ("'long'".to_owned(), "'double'".to_owned(), "9007199254740993 is read as 9007199254740992"),
         ("'int'".to_owned(), "'float','long'".to_owned(), "16777217 is read as 16777216"),
     ] {

@@ -65,7 +65,8 @@ pub(super) struct Enum {
     pub(super) symbols: Vec<String>,
     /// The position of each symbol.
     pub(super) positions: HashMap<String, usize>,
-    pub(super) has_default: bool,
+    /// The symbol that a reader gets for one that it lacks.
+    pub(super) default: Option<String>,
 }
 
 #[derive(Debug)]

@@ -19,6 +19,7 @@ mod value;
 pub(crate) use compare::compare;
 pub(crate) use data::Codec;
 pub(crate) use graph::Types;
+pub(crate) use units::{has_units, misreadings};
 
 use crate::parsed::{Forms, Referenced};
 use crate::revision::Revision;

@@ -3,8 +3,10 @@
 use super::graph::{Node, Types};
 use super::value::Json;
 use crate::compare::Budget;
+use crate::meaning::Misreadings;
 use crate::shortened;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use thalweg_proto::ApiError;
 
 const TITLES: [&str; 2] = ["org.apache.kafka.connect.data.", "io.debezium.time."];
 
@@ -14,24 +16,36 @@ pub(super) fn unit_of(schema: &Json) -> Option<String> {
         schema.text_of("title").filter(|title| TITLES.iter().any(|start| title.starts_with(start)))?;
     Some(match schema.pointer("/connect.parameters/scale").and_then(Json::as_str) {
         Some(scale) => format!("{title} with the scale {scale}"),
+        // Both have these two, with the same units.
+        None if title.ends_with(".Date") => "Date".to_owned(),
+        None if title.ends_with(".Time") => "Time".to_owned(),
         None => title.to_owned(),
     })
 }
 
-pub(super) fn warn_of_changes(reader: &Types, writer: &Types, budget: &mut Budget) {
-    if reader.units.is_empty() || writer.units.is_empty() {
-        return;
-    }
+/// Whether a schema has one of these logical types.
+pub(crate) fn has_units(types: &Types) -> bool {
+    !types.units.is_empty()
+}
+
+/// The fields that have another logical type or scale for the reader.
+pub(crate) fn misreadings(
+    reader: &Types,
+    writer: &Types,
+    budget: &mut Budget,
+) -> Result<Misreadings, ApiError> {
+    budget.spend((reader.weight() + writer.weight()) / 8)?;
+    let mut found = Misreadings::default();
     let of_reader = by_path(reader);
     for (path, written) in by_path(writer) {
         if let Some(read) = of_reader.get(&path)
             && let Some((written, read)) = written.difference(read).next().zip(read.first())
         {
-            let field =
-                if path.is_empty() { path } else { format!("field {}: ", path.trim_start_matches('.')) };
-            budget.warn(format_args!("{field}the writer has {written}, and the reader {read}"));
+            let why = format!("the unit is another one, so a value of {written} is read as one of {read}");
+            found.add(path.clone(), path.trim_start_matches('.'), why, budget)?;
         }
     }
+    Ok(found)
 }
 
 /// The logical types by the path of their field. A schema that several fields use has the shortest path.

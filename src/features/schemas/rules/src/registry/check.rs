@@ -100,7 +100,7 @@ impl Registry {
         self.versions_of(subject, false).rev().take(most).map(|(key, version)| (key.1, version.id)).collect()
     }
 
-    /// The problems with the first of these versions that has some, and the warnings up to there.
+    /// The problems with the first of these versions that has some, and the warnings.
     ///
     /// Errors: `INVALID_SCHEMA` if the schema breaks a rule for new schemas.
     pub(super) fn review(
@@ -115,23 +115,12 @@ impl Registry {
         let mut budget = Budget::default();
         let mut problems = Vec::new();
         let mut warnings = warnings_of(&candidate.parsed);
-        for &(number, id) in &versions {
+        for &(number, id) in versions.iter().filter(|_| level != Compatibility::None) {
             let Some(old) = &self.stored(id)?.schema else { continue };
-            let found = match self.compare_with(&candidate.parsed, old, number, level, &mut budget) {
-                // This level refuses nothing, and only the warnings count.
-                found if level == Compatibility::None => {
-                    v1::CheckSchemaResponse { problems: Vec::new(), ..found.unwrap_or_default() }
-                }
-                found => found?,
-            };
-            // Both kinds of messages name the fields of referenced schemas.
-            if !found.warnings.is_empty() && self.check_references(old, rights).is_ok() {
-                warnings.extend(found.warnings);
-                warnings.truncate(MAX_PROBLEMS);
-            }
-            if !found.problems.is_empty() {
+            problems = self.compare_with(&candidate.parsed, old, number, level, &mut budget)?;
+            if !problems.is_empty() {
+                // The messages name the fields of referenced schemas.
                 self.check_references(old, rights)?;
-                problems = found.problems;
                 break;
             }
         }
@@ -168,7 +157,10 @@ impl Registry {
         if new.can_misread() {
             found = self.check_meaning(new, if follows_latest { &live } else { compared }, level, rights)?;
         }
-        let is_new = || self.find(subject, candidate, false, |_| has_keys(subject)).is_none();
+        let is_new = || {
+            self.find(subject, candidate, false, |_| has_keys(subject)).is_none()
+                && self.id_of_deleted_keys(subject, candidate).is_none()
+        };
         if follows_latest
             && let Some(change) = self.change_for_writers(subject, new, rights)?
             && is_new()
@@ -197,7 +189,7 @@ impl Registry {
         }
     }
 
-    /// Compares a new schema with the version `number`, in the directions of the level.
+    /// The problems between a new schema and the version `number`, in the directions of the level.
     fn compare_with(
         &self,
         new: &Parsed,
@@ -205,41 +197,34 @@ impl Registry {
         number: i32,
         level: Compatibility,
         budget: &mut Budget,
-    ) -> Result<v1::CheckSchemaResponse, ApiError> {
+    ) -> Result<Vec<String>, ApiError> {
         use Compatibility::{Backward, BackwardTransitive, Forward, ForwardTransitive};
-        let mut found = v1::CheckSchemaResponse::default();
         let version = format!("version {number}");
         let old = match self.parse(old, budget) {
             Ok(old) => old,
             Err(error) if budget.is_spent() => return Err(error),
             Err(error) => {
-                found
-                    .problems
-                    .push(format!("{version} cannot be parsed, so it cannot be compared: {}", error.message));
-                return Ok(found);
+                return Ok(vec![format!(
+                    "{version} cannot be parsed, so it cannot be compared: {}",
+                    error.message
+                )]);
             }
         };
         let new = (new, "the new schema");
         let old = (&old, version.as_str());
         let directions = match level {
-            Backward | BackwardTransitive | Compatibility::None => vec![(new, old)],
+            Backward | BackwardTransitive => vec![(new, old)],
             Forward | ForwardTransitive => vec![(old, new)],
             _ => vec![(new, old), (old, new)],
         };
+        let mut problems = Vec::new();
         for ((reader, reader_name), (writer, writer_name)) in directions {
             for problem in reader.compare(writer, budget)?.0 {
-                found.problems.push(format!("{reader_name} cannot read data of {writer_name}: {problem}"));
-            }
-            let warnings = budget.take_warnings();
-            // The second direction would report the same differences again.
-            if found.warnings.is_empty() {
-                let in_context =
-                    |warning| format!("when {reader_name} reads data of {writer_name}: {warning}");
-                found.warnings.extend(warnings.into_iter().map(in_context));
+                problems.push(format!("{reader_name} cannot read data of {writer_name}: {problem}"));
             }
         }
-        found.problems.truncate(MAX_PROBLEMS);
-        Ok(found)
+        problems.truncate(MAX_PROBLEMS);
+        Ok(problems)
     }
 }
 

@@ -26,7 +26,8 @@ impl Registry {
         rights: &dyn Rights,
     ) -> Result<v1::CheckSchemaResponse, ApiError> {
         let mut found = v1::CheckSchemaResponse::default();
-        let mut comparison = Comparison { new, latest: None, level, budget: Budget::default() };
+        let mut comparison =
+            Comparison { new, latest: None, last_compared: None, level, budget: Budget::default() };
         for &(number, id) in versions {
             let Some(schema) = self.schema(id) else { continue };
             let compared =
@@ -58,6 +59,8 @@ struct Comparison<'a> {
     new: &'a Parsed,
     /// The first version that was compared.
     latest: Option<Parsed>,
+    /// The last version that was compared, unless that is the first one.
+    last_compared: Option<Parsed>,
     level: Compatibility,
     budget: Budget,
 }
@@ -68,14 +71,24 @@ impl Comparison<'_> {
         use Compatibility::{Forward, ForwardTransitive, Full, FullTransitive};
         let latest = self.latest.as_ref();
         let budget = &mut self.budget;
-        let reader_is = || latest.map_or(ReaderIs::Next, |previous| ReaderIs::Later { previous });
+        let last_compared = self.last_compared.as_ref();
+        let reader_is = || match latest {
+            Some(previous) => ReaderIs::Later { previous, after_writer: last_compared.unwrap_or(previous) },
+            None => ReaderIs::Next,
+        };
         let mut context = format!("the new schema misreads data of version {number}");
         let mut found = added(self.new, latest, |newer| newer.misreadings(&old, reader_is(), budget))?;
         if found.is_empty() && matches!(self.level, Forward | ForwardTransitive | Full | FullTransitive) {
             context = format!("version {number} misreads data of the new schema");
             found = added(self.new, latest, |newer| old.misreadings(newer, ReaderIs::Older, budget))?;
         }
-        self.latest.get_or_insert(old);
+        match self.latest {
+            None => self.latest = Some(old),
+            Some(_) => self.last_compared = Some(old),
+        }
+        // The comparisons with two earlier readers can find the same change.
+        let mut described = HashSet::new();
+        found.retain(|one| described.insert(one.description.clone()));
         Ok(found.iter().take(MAX_PROBLEMS).map(|one| format!("{context}: {}", one.description)).collect())
     }
 }

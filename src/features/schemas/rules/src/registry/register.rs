@@ -196,6 +196,7 @@ impl Registry {
                     .is_some_and(|other| candidate.may_match(other, identity) && is_same(other, &hashed))
             })
         });
+        let known = self.id_of_deleted_keys(subject, &candidate).or(known);
         warnings.extend(known.and_then(|id| self.inexact_match_warning(&candidate, id)));
         let highest = match planted(Bug::SchemaIdReturns) {
             true => self.schemas.get_max().map_or(0, |(id, _)| *id),

@@ -1,6 +1,7 @@
 //! Checks what a new version changes for the writers that use the latest version of its subject.
 
-use super::{Registry, Rights};
+use super::candidate::Candidate;
+use super::{LATEST, Registry, Rights};
 use crate::compare::Budget;
 use crate::parsed::Parsed;
 use thalweg_proto::ApiError;
@@ -11,6 +12,14 @@ pub(super) fn has_keys(subject: &str) -> bool {
 }
 
 impl Registry {
+    /// The id that a subject's keys have had last, if all its versions are soft-deleted and this is the same schema.
+    pub(super) fn id_of_deleted_keys(&self, subject: &str, candidate: &Candidate) -> Option<i32> {
+        let (_, last) =
+            self.version(subject, LATEST, true).filter(|(_, last)| last.is_deleted && has_keys(subject))?;
+        let (_, found) = self.find(subject, candidate, true, |_| true)?;
+        (found.id == last.id).then_some(last.id)
+    }
+
     /// How a new version would move keys, or change the type of messages. `None` if it does neither.
     pub(super) fn change_for_writers(
         &self,
@@ -18,12 +27,21 @@ impl Registry {
         new: &Parsed,
         rights: &dyn Rights,
     ) -> Result<Option<String>, ApiError> {
-        let Some(latest) = self.latest_schema(subject) else { return Ok(None) };
-        if has_keys(subject) {
-            let why = "a key contains the id of its schema, so with a new version each key moves to another partition, \
-                       and no longer replaces its earlier records; keep the schema of the keys, or use a new topic";
-            return Ok(Some(why.to_owned()));
+        let latest = self.latest_schema(subject);
+        // The keys of a soft-deleted version are still in the topic.
+        if has_keys(subject) && self.version(subject, LATEST, true).is_some() {
+            let remedy = match latest {
+                Some(_) => "keep the schema of the keys, or use a new topic",
+                None => {
+                    "register the soft-deleted schema again, or delete it permanently if no record has such a key"
+                }
+            };
+            return Ok(Some(format!(
+                "a key contains the id of its schema, so with a new version each key moves to another partition, \
+                 and no longer replaces its earlier records; {remedy}"
+            )));
         }
+        let Some(latest) = latest else { return Ok(None) };
         // The subject of an imported file has no records.
         if subject.ends_with(".proto") || new.default_message(subject).is_none() {
             return Ok(None);

@@ -7,7 +7,6 @@ mod plain;
 mod unevaluated;
 
 use super::graph::{ALL_KINDS, ANY, Id, Kinds, NULL, Node, Plain, TYPES, Types, kind_names};
-use super::units;
 use super::value::Json;
 use crate::compare::{Budget, Pairs, Problems};
 use std::collections::HashMap;
@@ -17,7 +16,6 @@ type Compared = Result<Problems, ApiError>;
 
 pub(crate) fn compare(reader: &Types, writer: &Types, budget: &mut Budget) -> Compared {
     budget.spend((reader.weight() + writer.weight()) / 8)?;
-    units::warn_of_changes(reader, writer, budget);
     // Only annotations differ. That is compatible, however complex the schemas are.
     if reader.root == writer.root && reader.nodes == writer.nodes {
         return Ok(Problems::default());

@@ -2,6 +2,7 @@
 
 use super::parsed;
 use crate::compare::Budget;
+use crate::meaning::ReaderIs;
 
 fn reads(reader: &str, writer: &str) -> bool {
     parsed(reader).problems_reading(&parsed(writer)).unwrap().is_empty()
@@ -44,16 +45,18 @@ fn a_looser_schema_reads_a_stricter_one_and_not_the_reverse() {
 }
 
 #[test]
-fn another_scale_or_time_unit_gets_a_warning() {
+fn another_scale_or_time_unit_is_a_misreading() {
     let schema =
         "{'properties': {'at': {'oneOf': [{'type': 'null'}, {'title': 'io.debezium.time.Timestamp'}]},
         'price': {'title': 'org.apache.kafka.connect.data.Decimal', 'connect.parameters': {'scale': '2'}}}}";
-    for (from, to, warning) in
-        [("'2'", "'4'", "field price: "), (".Timestamp", ".MicroTimestamp", "field at: ")]
-    {
-        let mut budget = Budget::default();
-        assert!(parsed(&schema.replace(from, to)).compare(&parsed(schema), &mut budget).unwrap().is_empty());
-        let warnings = budget.take_warnings();
-        assert!(warnings.len() == 1 && warnings[0].starts_with(warning), "{warnings:?}");
+    let misread = |reader: &str, writer: &str| {
+        let found = parsed(reader).misreadings(&parsed(writer), ReaderIs::Next, &mut Budget::default());
+        Vec::from_iter(found.unwrap().into_iter().map(|one| one.description))
+    };
+    for (from, to, field) in [("'2'", "'4'", "price: "), (".Timestamp", ".MicroTimestamp", "at: ")] {
+        let found = misread(&schema.replace(from, to), schema);
+        assert!(found.len() == 1 && found[0].starts_with(field), "{found:?}");
     }
+    let dates = ["{'title': 'io.debezium.time.Date'}", "{'title': 'org.apache.kafka.connect.data.Date'}"];
+    assert!(misread(dates[0], dates[1]).is_empty());
 }

@@ -101,14 +101,14 @@ impl Checker<'_> {
         match (field.message, &field.kind) {
             (Some(inner), _) => self.message(&self.types[inner], values, depth + 1),
             (None, Kind::String) => values.iter().try_for_each(|value| scalars::text(value.bytes).map(drop)),
-            (None, _) => Ok(()),
+            (None, _) => values.iter().try_for_each(|value| scalars::check_width(field, value.bytes)),
         }
     }
 
     fn packed(&mut self, field: &Field, mut list: &[u8]) -> Result<(), Fault> {
         while !list.is_empty() {
             self.steps.spend(1)?;
-            take_value(field.wire_type, &mut list)?;
+            scalars::check_width(field, take_value(field.wire_type, &mut list)?)?;
         }
         Ok(())
     }

@@ -32,19 +32,42 @@ pub(super) fn bits(field: &Field, mut bytes: &[u8]) -> Result<u64, Fault> {
     }
 }
 
-/// The value of an integer, a boolean or an enum. A 32-bit field can have a 64-bit number, because these types are
-/// compatible. Other parsers cut it. Here it stays whole, so a copy is refused and does not change it.
+/// The value of an integer, a boolean or an enum. As in Protobuf's libraries, a number that is too wide is cut.
 pub(super) fn integer(field: &Field, bytes: &[u8]) -> Result<i128, Fault> {
     let bits = bits(field, bytes)?;
-    let has_32_bits = u32::try_from(bits).is_ok() || i32::try_from(bits.cast_signed()).is_ok();
     Ok(match field.kind {
-        Kind::Int32 | Kind::Sfixed32 | Kind::Enum(_) if has_32_bits => (bits as i32).into(),
-        Kind::Uint32 if has_32_bits => (bits as u32).into(),
-        Kind::Int32 | Kind::Int64 | Kind::Sfixed64 | Kind::Enum(_) => bits.cast_signed().into(),
-        Kind::Sint32 | Kind::Sint64 => i128::from(bits >> 1) ^ -i128::from(bits & 1),
+        Kind::Int32 | Kind::Sfixed32 | Kind::Enum(_) => (bits as i32).into(),
+        Kind::Uint32 => (bits as u32).into(),
+        Kind::Int64 | Kind::Sfixed64 => bits.cast_signed().into(),
+        Kind::Sint32 => signed((bits as u32).into()),
+        Kind::Sint64 => signed(bits),
         Kind::Bool => (bits != 0).into(),
         _ => bits.into(),
     })
+}
+
+/// The number whose sign is the lowest bit.
+fn signed(bits: u64) -> i128 {
+    i128::from(bits >> 1) ^ -i128::from(bits & 1)
+}
+
+/// Checks that a value is not wider than its field, so that no reader cuts it.
+#[inline]
+pub(super) fn check_width(field: &Field, bytes: &[u8]) -> Result<(), Fault> {
+    let written = match field.kind {
+        Kind::Int32 | Kind::Enum(_) => bits(field, bytes)?.cast_signed().into(),
+        Kind::Uint32 | Kind::Bool => bits(field, bytes)?.into(),
+        Kind::Sint32 => signed(bits(field, bytes)?),
+        _ => return Ok(()),
+    };
+    let read = integer(field, bytes)?;
+    if read == written {
+        return Ok(());
+    }
+    Err(Fault::new(format!(
+        "{written} does not fit {}, and would be read as {read}; write it with the types of the schema",
+        type_name(&field.kind)
+    )))
 }
 
 /// The reverse of [`integer`]. `None` if the type cannot hold the number.

@@ -150,13 +150,36 @@ fn input_that_would_change_or_is_ambiguous_is_refused_with_its_field() {
 }
 
 #[test]
-fn a_number_that_is_wider_than_its_field_is_not_cut() {
-    let case = Case::of("int32 a = 1;");
-    let json = case.decode(b"\x08\x80\x80\x80\x80\x10", Times::Plain).unwrap();
-    assert_eq!(json, "{'a':4294967296}");
-    assert_names(case.encode(&json), "field a: expected int32");
-    // Some writers give a negative number only 32 bits.
-    assert_eq!(case.decode(b"\x08\xff\xff\xff\xff\x0f", Times::Plain).unwrap(), "{'a':-1}");
+fn a_number_that_is_wider_than_its_field_is_not_valid_and_is_read_as_the_libraries_do() {
+    let with = |of_type: &str| Case::of(&format!("enum E {{ NONE = 0; ONE = 1; }} {of_type} a = 1;"));
+    for (of_type, wide_type, number, read) in [
+        ("int32", "int64", "5000000000", "705032704"),
+        ("int32", "int64", "2147483648", "-2147483648"),
+        ("int32", "int64", "-2147483649", "2147483647"),
+        ("uint32", "uint64", "4294967296", "0"),
+        ("sint32", "sint64", "5000000000", "705032704"),
+        ("sint32", "sint64", "-2147483649", "-1"),
+        ("bool", "int64", "2", "true"),
+        ("bool", "int64", "4294967296", "true"),
+        ("E", "int64", "4294967297", "'ONE'"),
+    ] {
+        for (shape, json) in
+            [("T", "{'a':N}"), ("repeated T", "{'a':[N]}"), ("map<bool, T>", "{'a':{'true':N}}")]
+        {
+            let data = with(&shape.replace('T', wide_type)).encode(&json.replace('N', number)).unwrap();
+            let case = with(&shape.replace('T', of_type));
+            assert_names(case.check(&data), &format!("{number} does not fit"));
+            assert_eq!(case.decode(&data, Times::Plain).unwrap(), json.replace('N', read));
+        }
+    }
+    for (of_type, limits) in [
+        ("int32", "[-2147483648,-1,2147483647]"),
+        ("uint32", "[0,4294967295]"),
+        ("bool", "[false,true]"),
+        ("NullValue", "[-2147483648,-1,2147483647]"),
+    ] {
+        assert_eq!(again(&format!("repeated {of_type}"), limits, Times::Plain).as_deref(), Ok(limits));
+    }
 }
 
 #[test]

@@ -124,7 +124,11 @@ impl Search<'_> {
                 name_of(reader)
             )));
         }
-        let why = values::misreading(reader, writer);
+        let mut why = values::misreading(reader, writer);
+        // An older reader has never told a missing value from the default.
+        if !self.is_reader_older() {
+            why = why.or_else(|| values::lost_presence(reader, writer));
+        }
         match (reader.kind(), writer.kind()) {
             _ if why.is_some() => {}
             (Kind::Message(read), Kind::Message(written)) => self.add_pair(&read, &written, path),
@@ -141,7 +145,7 @@ impl Search<'_> {
 
     /// The message of a writer's field in the version before the reader, unless that version is the writer.
     fn previous_message(&self, field: &FieldDescriptor) -> Option<MessageDescriptor> {
-        let ReaderIs::Later { previous } = self.reader_is else { return None };
+        let ReaderIs::Later { previous, .. } = self.reader_is else { return None };
         previous.file_of_records.parent_pool().get_message_by_name(field.parent_message().full_name())
     }
 

@@ -30,6 +30,7 @@ fn a_type_must_keep_all_values() {
         ("sint64", "sint32", "5000000000 is read as 705032704"),
         ("sfixed32", "fixed32", "-1 is read as 4294967295"),
         ("bytes", "string", "0xff"),
+        ("optional int32", "int32", "\"not set\" is read as 0"),
         ("repeated string", "string", "[a, b] is read as b"),
         ("map<string, int64>", "map<string, int32>", "M.a.value: the writer has int64"),
         ("E", "bool", "SENT is read as true"),

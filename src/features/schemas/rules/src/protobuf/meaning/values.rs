@@ -16,6 +16,16 @@ pub(super) fn misreading(reader: &FieldDescriptor, writer: &FieldDescriptor) -> 
     changed_default(reader, writer).or_else(|| changed_unit(reader, writer))
 }
 
+/// Finds a field that no longer tells whether it is set.
+pub(super) fn lost_presence(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Option<String> {
+    let can_be_unset =
+        writer.supports_presence() && !writer.is_required() && !writer.parent_message().is_map_entry();
+    (can_be_unset && !reader.supports_presence() && !is_repeated(reader)).then(|| {
+        let default = constant(&reader.kind(), &reader.default_value());
+        format!("only the writer's field is optional, so \"not set\" is read as {default} (keep it optional)")
+    })
+}
+
 fn is_repeated(field: &FieldDescriptor) -> bool {
     field.is_list() || field.is_map()
 }

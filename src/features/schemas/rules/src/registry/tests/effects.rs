@@ -150,6 +150,129 @@ fn a_subject_of_keys_takes_a_new_version_only_with_the_level_none() {
 }
 
 #[test]
+fn a_soft_deleted_schema_of_keys_can_only_return_with_its_id() {
+    let mut registry = Logged::default();
+    let first = message("int32 a = 1; int32 b = 2;");
+    let other = message("int32 a = 1;");
+    registry.register("t-key", first.clone()).unwrap();
+    for (number, same) in [(2, first.clone()), (3, message("int32 b = 2; int32 a = 1;"))] {
+        registry.delete("t-key", None, false).unwrap();
+        registry.assert_refuses("t-key", other.clone(), "register the soft-deleted schema again");
+        assert_eq!(registry.register("t-key", same), Ok((number, 1)));
+    }
+
+    registry.force("t-key", other);
+    registry.delete("t-key", None, false).unwrap();
+    registry.assert_refuses("t-key", first.clone(), "each key moves");
+    registry.delete("t-key", None, true).unwrap();
+    registry.register("t-key", first).unwrap();
+}
+
+/// An Avro record. In its fields, `'` stands for `"`.
+fn with_fields(fields: &str) -> v1::Schema {
+    record("R", &fields.replace('\'', "\""))
+}
+
+fn with_symbols(symbols: &str) -> String {
+    with_default(&format!("{{'type':'enum','name':'E','symbols':[{symbols}],'default':'OK'}}"), "'OK'")
+}
+
+fn with_default(of_type: &str, default: &str) -> String {
+    format!("{{'name':'v','type':{of_type},'default':{default}}}")
+}
+
+#[test]
+fn avro_keeps_the_symbols_aliases_and_defaults_that_old_records_need() {
+    let failed = with_symbols("'OK','FAILED'");
+    let [euros, dollars] = ["'EUR'", "'USD'"].map(|default| with_default("'string'", default));
+    let changed = r#"v: the writer lacks this field and its default has changed, so "EUR" is read as "USD""#;
+    let amount = "{'name':'amount','type':'int'}";
+    let cents = "{'name':'cents','type':'int','default':0,'aliases':['amount']}";
+    let lost = "a value of amount is read as the default 0";
+    let histories: [(&[&str], &str, &str); 9] = [
+        (&[&failed], &with_symbols("'OK','FAILURE'"), "FAILED is read as OK"),
+        (&[&failed, ""], &with_symbols("'OK'"), "FAILED is read as OK"),
+        (&["", &euros], &dollars, changed),
+        (&["", &euros, "{'name':'v','type':'string'}"], &dollars, changed),
+        (&[amount, cents], "{'name':'cents','type':'int','default':0}", lost),
+        (&[amount, cents], "{'name':'total','type':'int','default':0,'aliases':['cents']}", lost),
+        (
+            &[&format!("{amount},{{'name':'grams','type':'int'}}"), cents],
+            &cents.replace("amount", "grams"),
+            "a value of amount is read as the value of grams",
+        ),
+        (
+            &["", &with_default("{'type':'map','values':'int'}", "{}")],
+            &with_default("{'type':'map','values':'int'}", "{'a':1}"),
+            "has changed",
+        ),
+        (
+            &[&with_default("'int'", "0"), &with_default("'long'", "0")],
+            &with_default("{'type':'long','logicalType':'timestamp-micros'}", "0"),
+            "1800000000 is read as 1970-01-01T00:30:00",
+        ),
+    ];
+    for (history, next, why) in histories {
+        let nested = |fields: &str| {
+            format!("{{'name':'in','type':{{'type':'record','name':'I','fields':[{fields}]}}}}")
+        };
+        let mut registry = Logged::default();
+        for (number, fields) in history.iter().enumerate() {
+            let extra = format!("{{'name':'extra{number}','type':'int','default':0}}");
+            registry.register("s", with_fields(&format!("{},{extra}", nested(fields)))).unwrap();
+        }
+        registry.assert_refuses("s", with_fields(&nested(next)), why);
+        // A change that was made on purpose blocks nothing.
+        assert!(registry.force("s", with_fields(&nested(next))).concat().contains(why));
+        registry.register("s", with_fields(&format!("{},{euros}", nested(next)))).unwrap();
+    }
+}
+
+#[test]
+fn the_usual_changes_of_avro_are_accepted() {
+    let inner = |fields: &str, default: &str| {
+        with_default(&format!("{{'type':'record','name':'I','fields':[{fields}]}}"), default)
+    };
+    let [a, b] = ["a", "b"].map(|name| format!("{{'name':'{name}','type':'int','default':0}}"));
+    let histories: [(Compatibility, &[&str]); 6] = [
+        (Full, &[&with_symbols("'OK'"), &with_symbols("'NEW','OK'")]),
+        (Full, &["", &a, &format!("{a},{b}"), &b]),
+        // Each record has its own value.
+        (Full, &[&with_default("'string'", "'EUR'"), &with_default("'string'", "'USD'")]),
+        (Backward, &["", &with_default("'int'", "1"), &with_default("'double'", "1.0")]),
+        (
+            Full,
+            &["", &inner(&a, "{'a':1}"), &inner(&format!("{a},{b}"), "{'b':2,'a':1}"), &inner(&b, "{'b':2}")],
+        ),
+        (
+            Backward,
+            &[
+                &a,
+                "{'name':'b','type':'int','aliases':['a']}",
+                "{'name':'c','type':'int','aliases':['a','b']}",
+            ],
+        ),
+    ];
+    for (level, history) in histories {
+        let mut registry = Logged::with_level(level);
+        for (number, fields) in (1..).zip(history) {
+            assert_eq!(registry.register("s", with_fields(fields)), Ok((number, number)), "{fields}");
+        }
+    }
+}
+
+#[test]
+fn json_schema_keeps_its_units() {
+    let with = |unit: &str| v1::Schema {
+        format: SchemaFormat::Json.into(),
+        ..avro(&format!(r#"{{"type": "integer", "title": "io.debezium.time.{unit}"}}"#))
+    };
+    let mut registry = Logged::default();
+    registry.register("s", with("Timestamp")).unwrap();
+    registry.assert_refuses("s", with("MicroTimestamp"), "is read as one of io.debezium.time.MicroTimestamp");
+}
+
+#[test]
 fn a_new_version_keeps_the_message_that_writers_get() {
     let mut registry = Logged::default();
     let reordered = proto("package p; message Note {} message Order {}");

@@ -1,4 +1,4 @@
-//! Histories of one Avro field, which changes its type, disappears and returns.
+//! Histories of one Avro field, which changes its type, name and default, disappears and returns.
 
 use super::*;
 use crate::avro::Codec;
@@ -74,6 +74,8 @@ fn promoted(writer: Type, reader: Type, data: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn assert_keeps_values(writer: Type, reader: Type) {
+    let is_time_in_long = reader.0 == "long" && !reader.1.is_empty();
+    assert!(!(matches!(writer, Type("int", "")) && is_time_in_long), "an int was never {reader:?}");
     // A time and a plain number agree on the number. Two times must agree on the time.
     let times = if writer.1.is_empty() || reader.1.is_empty() { Times::Plain } else { Times::Iso };
     for data in VALUES.iter().filter_map(|value| writer.encode(value)) {
@@ -99,8 +101,72 @@ fn series() -> impl Strategy<Value = Vec<Option<Type>>> {
         .prop_flat_map(|family| prop::collection::vec(prop::option::weighted(0.8, select(family)), 6))
 }
 
+/// A field whose type is an enum with the default `OK`.
+#[derive(Debug, Clone)]
+struct EnumField {
+    name: &'static str,
+    aliases: Vec<&'static str>,
+    default: &'static str,
+    /// Besides `OK` and `NONE`.
+    symbols: Vec<&'static str>,
+}
+
+impl EnumField {
+    fn schema(&self) -> v1::Schema {
+        let EnumField { name, aliases, default, symbols } = self;
+        let symbols = [&["OK", "NONE"][..], &symbols[..]].concat();
+        let of = format!(r#"{{"type":"enum","name":"E","symbols":{symbols:?},"default":"OK"}}"#);
+        record(
+            "R",
+            &format!(r#"{{"name":"{name}","aliases":{aliases:?},"default":"{default}","type":{of}}}"#),
+        )
+    }
+
+    fn stands_for(&self, other: &EnumField) -> bool {
+        self.name == other.name || self.aliases.contains(&other.name)
+    }
+
+    /// What a reader with this field gets for a writer's symbol, by Avro's specification.
+    fn read(&self, writer: &EnumField, symbol: &'static str) -> &'static str {
+        match (self.stands_for(writer), self.symbols.contains(&symbol)) {
+            (true, true) => symbol,
+            (true, false) => "OK",
+            (false, _) => self.default,
+        }
+    }
+}
+
+fn enum_fields() -> impl Strategy<Value = EnumField> {
+    let names = ["a", "b", "c"];
+    let some = |all: &[&'static str]| prop::sample::subsequence(all.to_vec(), 0..=all.len());
+    (select(names.to_vec()), some(&names), select(vec!["OK", "NONE"]), some(&["X", "Y"])).prop_map(
+        |(name, mut aliases, default, symbols)| {
+            aliases.retain(|alias| *alias != name);
+            EnumField { name, aliases, default, symbols }
+        },
+    )
+}
+
 proptest! {
     #![proptest_config(seeded(250))]
+
+    #[test]
+    fn a_field_keeps_what_it_has_read_from_old_records(fields in prop::collection::vec(enum_fields(), 8)) {
+        let mut history = History::new(Compatibility::Backward);
+        for field in fields {
+            history.offer(field.clone(), field.schema());
+        }
+        for (writer, reader) in history.pairs() {
+            let [writer, previous, reader] = [writer, reader - 1, reader].map(|index| &history.versions[index]);
+            for &symbol in &writer.symbols {
+                if reader.stands_for(writer) {
+                    assert_eq!(reader.read(writer, symbol), symbol);
+                } else if reader.stands_for(previous) {
+                    assert_eq!(reader.read(writer, symbol), previous.read(writer, symbol));
+                }
+            }
+        }
+    }
 
     #[test]
     fn no_accepted_version_changes_a_value(level in select(&LEVELS[..]), types in series()) {
