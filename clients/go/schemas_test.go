@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"iter"
 	"log/slog"
+	"math"
 	"reflect"
 	"slices"
 	"strings"
@@ -142,6 +143,16 @@ func TestJSONValuesAreExactOrRefused(t *testing.T) {
 		if _, err := client.Encode(t.Context(), subject, holder{value}, schema); !strings.Contains(fmt.Sprint(err), "value.A") {
 			t.Error(value, err)
 		}
+	}
+	for _, value := range []any{math.NaN(), math.Inf(-1), make(chan int)} {
+		_, err := client.Encode(t.Context(), subject, holder{value}, schema)
+		expectCode(t, err, "INVALID_RECORD")
+	}
+	data, err = client.Encode(t.Context(), subject, holder{[]byte{7, 8}}, schema)
+	must(t, err)
+	var binary struct{ A []byte }
+	if must(t, client.Decode(t.Context(), &Record{Value: data}, &binary)); string(binary.A) != "\x07\x08" {
+		t.Error(binary)
 	}
 	for text, isValid := range map[string]bool{`"\ud83d\uDE00"`: true, `"\ud83d"`: false, "\"\xff\"": false, "9007199254740993 1": false} {
 		if err := unmarshalJSON([]byte(text), new(any)); (err == nil) != isValid {

@@ -103,6 +103,14 @@ class Schemas(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(encode(19.99), b"19.99")
         self.assertRaises(ValueError, encode, 19.995)
 
+    def test_json_values_are_exact_or_refused(self) -> None:
+        schema = Schema("json", '{"type":"object"}')
+        for value in b"\7", bytearray(1), {1}, float("nan"), [float("-inf")], {1: "a", "1": "b"}, {None: 1}:
+            with self.assertRaisesRegex(thalweg.Error, r"INVALID_RECORD.*value\.a"):
+                self.client.encode(self.subject, {"a": value}, schema)
+        sent = {"a": [2**70, 0.1, True, None, {"b": "ü"}]}
+        self.assertEqual(self.client.decode(make_record(self.client.encode(self.subject, sent, schema))), sent)
+
     async def test_nulls_stay_and_mistakes_have_codes(self):
         client = self.client
         self.assertEqual((client.encode("none", None), await self.aio.decode(make_record(None))), (None, None))

@@ -6,13 +6,17 @@ import { isRoundedInteger, refuseOpaque } from "./exact-values.js";
 
 const LARGE_NUMBER = /(?:^|[\s:,[])-?(?:\d{16}|[\d.]+e\+?\d{3})/i;
 
-/** Like `JSON.stringify`, but writes a `bigint`, and refuses a value that would become `null` or `{}`. */
+/** Like `JSON.stringify`, but writes a `bigint`, and refuses a value that would become another one. */
 export function toJson(root: unknown): string {
   const paths = new Map<unknown, string>();
   function replacer(this: Record<string, unknown>, key: string, given: unknown): unknown {
     const path = paths.has(this) ? `${paths.get(this)}.${key}` : "value";
     const value = types.isBoxedPrimitive(given) ? (given as object).valueOf() : given;
     if (becomesNull(value, this, key)) throw new Error(`${path} is ${String(this[key])}, which JSON cannot hold`);
+    // A `Buffer` has become a plain object by now, with its `toJSON`.
+    if (ArrayBuffer.isView(value) || Buffer.isBuffer(this[key])) {
+      throw new Error(`${path} is binary data, which JSON cannot hold; use a text, such as base64, or an array`);
+    }
     refuseOpaque(value, path);
     if (typeof value === "object") paths.set(value, path);
     return typeof value === "bigint" ? JSON.rawJSON(String(value)) : value;

@@ -161,7 +161,9 @@ test("Avro maps and strings are exact, or refused", async () => {
 test("JSON values are exact, or refused", async () => {
   const subject = randomUUID();
   const encode = (a) => client.encode(subject, { a }, { format: "json", text: '{"type":"object"}' });
-  for (const a of [NaN, -Infinity, new Map([["x", 1]]), new Set([1]), [undefined], new Date(NaN)]) {
+  const { buffer } = Uint8Array.of(7, 8);
+  const binary = [buffer, new Uint8Array(buffer), new DataView(buffer), Float64Array.of(1), [Buffer.from(buffer)]];
+  for (const a of [NaN, -Infinity, new Map([["x", 1]]), new Set([1]), [undefined], new Date(NaN), ...binary]) {
     await assert.rejects(encode(a), /INVALID_RECORD.*value.a/);
   }
   const a = [9007199254740993n, -9007199254740993n, 1, 0.1 + 0.2, 2 ** 60, 1e300, '" 9007199254740993', "\ud800", null];

@@ -1,6 +1,7 @@
 """The payloads of Avro, JSON and Protobuf. The optional packages are imported at their first use."""
 
 import json
+import math
 import re
 from collections.abc import Callable, Iterable, Iterator
 from fractions import Fraction
@@ -95,7 +96,25 @@ def _tolerant(check: Callable[..., Iterable[Exception]]) -> Callable[..., Iterab
 
 
 def _to_json(value: object) -> bytes:
-    return json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
+    _check_json(value, "value")
+    return json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode()
+
+
+def _check_json(value: object, path: str) -> None:
+    """Refuses the parts that JSON cannot hold, with their path. `json.dumps` would turn other keys into texts."""
+    if isinstance(value, dict):
+        for key, item in value.items():
+            if not isinstance(key, str):
+                raise TypeError(f"{path} has the key {key!r}, which JSON cannot hold; use a str")
+            _check_json(item, f"{path}.{key}")
+    elif isinstance(value, list | tuple):
+        for index, item in enumerate(value):
+            _check_json(item, f"{path}.{index}")
+    elif isinstance(value, float):
+        if not math.isfinite(value):
+            raise ValueError(f"{path} is {value}, which JSON cannot hold")
+    elif not isinstance(value, str | int | None):
+        raise TypeError(f"{path} has the type {type(value).__name__}, which JSON cannot hold; convert it first")
 
 
 def message_indexes(descriptor: bytes) -> dict[str, list[bytes]]:
