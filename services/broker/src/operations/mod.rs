@@ -13,6 +13,7 @@ mod decoding;
 mod deleted_topics;
 mod delivered;
 mod describe;
+mod encoding;
 mod growth;
 mod login;
 pub mod measure;

@@ -1,5 +1,6 @@
 //! The unary writes that can belong to a transaction. It learns of each refusal, also for a missing right.
 
+use super::encoding::encode_write;
 use super::{Answer, Operations, checked};
 use crate::access::Caller;
 use thalweg_cluster_logs::CallFuture;
@@ -20,7 +21,7 @@ impl Operations {
                 records.and_then(|records| WatchedWrite::of_records(&self.transactions, caller, records));
             let write = |mut request: v1::ProduceRequest| async move {
                 if request.has_encoding() {
-                    Box::pin(self.schemas.encode_write(caller, &mut request)).await?;
+                    Box::pin(encode_write(&self.schemas, caller, &mut request)).await?;
                 }
                 self.logs.produce(caller, request).await
             };

@@ -4,7 +4,6 @@ use super::Operations;
 use super::decoding::{StreamDecoding, take_decoding, take_from_member, take_from_worker};
 use super::delivered::DeliveryCounter;
 use crate::access::{CallOrigin, Caller, CheckedRequest, check_assignments, check_member};
-use futures_util::future::{Either, ready};
 use futures_util::{StreamExt, TryStreamExt};
 use std::sync::Arc;
 use thalweg_cluster_logs::stream::MessageStream;
@@ -21,28 +20,6 @@ impl Operations {
         self.measure_writes(&caller, inbound, |inbound| {
             self.transactions.watch_stream(&caller, inbound, write)
         })
-    }
-
-    /// Applies the encodings of a stream's writes. A failure ends the stream.
-    fn encoded_writes(
-        &self,
-        caller: &Caller,
-        requests: MessageStream<v1::ProduceStreamRequest>,
-    ) -> MessageStream<v1::ProduceStreamRequest> {
-        let shared = Arc::new((Arc::clone(&self.schemas), Caller { deadline: None, ..caller.clone() }));
-        let encode = move |mut request: v1::ProduceStreamRequest| {
-            let Some(mut write) = request.produce.take_if(|write| write.has_encoding()) else {
-                return Either::Left(ready(Ok(request)));
-            };
-            let shared = Arc::clone(&shared);
-            Either::Right(Box::pin(async move {
-                let (schemas, caller) = &*shared;
-                write.check(&caller.access)?;
-                schemas.encode_write(caller, &mut write).await?;
-                Ok(v1::ProduceStreamRequest { produce: Some(write), ..request })
-            }))
-        };
-        requests.and_then(encode).boxed()
     }
 
     /// Reads the partitions that a stream of requests assigns.

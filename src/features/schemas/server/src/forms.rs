@@ -4,7 +4,6 @@ use crate::Schemas;
 use crate::records::PAGE_BYTES;
 use bytes::Bytes;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::{ApiError, v1};
 use thalweg_schema_rules::{Part, RecordReader, Rights};
 use thalweg_types::ErrorCode;
@@ -16,48 +15,25 @@ const PAGE_RECORDS: usize = 1_000;
 const MAX_BYTES: usize = 64 << 20;
 
 impl Schemas {
-    /// Applies the encodings of a write to its records, and removes them from it.
+    /// Encodes the keys or the values that are not null, all with the same version.
     ///
     /// Errors: those of `EncodeValues`.
-    pub async fn encode_write(
+    pub async fn encode_records(
         &self,
         caller: &Caller,
-        write: &mut v1::ProduceRequest,
-    ) -> Result<(), ApiError> {
-        for (part, encoding) in
-            [(Part::Key, write.key_encoding.take()), (Part::Value, write.value_encoding.take())]
-        {
-            let Some(encoding) = encoding else { continue };
-            let field = format!("{part}_encoding");
-            let Some(Payload::Records(set)) = &mut write.payload else {
-                return Err(ApiError::invalid(field, "it needs plain records"));
-            };
-            let form = encoding.form();
-            if form == v1::DataForm::Unspecified {
-                return Err(ApiError::invalid(
-                    format!("{field}.form"),
-                    "say whether you send payloads or JSON",
-                ));
-            }
-            let v1::Encoding { mut subject, version, message, .. } = *encoding;
-            if subject.is_empty() {
-                subject = format!("{}-{part}", write.topic);
-            }
-            let schema = v1::EncodeValuesRequest { subject, version, message, ..Default::default() };
-            let encoded = self.encode_part(caller, (part, form), schema, &mut set.records).await;
-            encoded.map_err(|error| error.with_field(field))?;
-        }
-        Ok(())
-    }
-
-    /// Encodes the keys or the values that are not null, all with the same version.
-    async fn encode_part(
-        &self,
-        caller: &Caller,
-        (part, form): (Part, v1::DataForm),
-        mut schema: v1::EncodeValuesRequest,
+        (topic, part): (&str, Part),
+        encoding: v1::Encoding,
         records: &mut [v1::Record],
     ) -> Result<(), ApiError> {
+        let form = encoding.form();
+        if form == v1::DataForm::Unspecified {
+            return Err(ApiError::invalid("form", "set its form, to say whether you send payloads or JSON"));
+        }
+        let v1::Encoding { mut subject, version, message, .. } = encoding;
+        if subject.is_empty() {
+            subject = format!("{topic}-{part}");
+        }
+        let mut schema = v1::EncodeValuesRequest { subject, version, message, ..Default::default() };
         let mut all = data_to_encode(part, records)?;
         let mut rest = &mut all[..];
         let mut bytes = 0;

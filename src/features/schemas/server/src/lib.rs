@@ -25,6 +25,7 @@ mod validate;
 mod workers;
 
 pub use statistics::RefusedWrites;
+pub use thalweg_schema_rules::Part;
 
 use parking_lot::Mutex;
 use replica::{Replica, Snapshot, Written, unknown_outcome};
