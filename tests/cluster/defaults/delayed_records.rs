@@ -61,7 +61,10 @@ async fn a_change_of_a_delivered_or_unknown_record_fails() {
 #[test]
 #[ignore = "needs a released version in THALWEG_OLD_BINARY"]
 fn a_change_has_the_right_result_while_brokers_of_the_last_release_serve_the_shards() {
-    let setup = Setup { controllers: 1, program: Some(released_program()), ..Setup::default() };
+    // The balancer would move shards to the new broker, and a cancellation that is repeated after a move finds no record.
+    let controller_flags = vec!["--auto-balance=false"];
+    let setup =
+        Setup { controllers: 1, controller_flags, program: Some(released_program()), ..Setup::default() };
     let mut cluster = Cluster::start_with(setup);
     cluster.ok("topic create t --partitions 1 --replication-factor 1");
     let owner = cluster.await_in_sync("t")[0].leader;

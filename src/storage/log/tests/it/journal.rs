@@ -153,7 +153,23 @@ impl Machine {
 #[test]
 #[ignore = "slow"]
 fn a_power_cut_at_every_call_leaves_each_of_several_logs_what_was_stable() {
-    for seed in 1..25 {
+    cut_the_power_at_every_call((1..25).step_by(2), 0);
+}
+
+#[test]
+#[ignore = "slow"]
+fn power_cuts_while_the_journal_is_restored_leave_what_was_stable() {
+    cut_the_power_at_every_call((2..13).step_by(2), 2);
+}
+
+#[test]
+#[ignore = "slow"]
+fn power_cuts_while_the_journal_is_restored_leave_what_was_stable_with_more_seeds() {
+    cut_the_power_at_every_call((14..25).step_by(2), 2);
+}
+
+fn cut_the_power_at_every_call(seeds: impl Iterator<Item = u64>, cuts_in_restores: u64) {
+    for seed in seeds {
         let mut whole = Machine::new(seed);
         assert!(whole.run(seed).is_some(), "no power cut is planned");
         let calls = whole.sim.op_count();
@@ -163,7 +179,7 @@ fn a_power_cut_at_every_call_leaves_each_of_several_logs_what_was_stable() {
             machine.sim.cut_after_ops(cut);
             assert!(machine.run(seed).is_none(), "the power goes at call {cut} of {calls}");
             // The power also fails while the journal is restored.
-            for again in 0..if seed % 2 == 0 { 2 } else { 0 } {
+            for again in 0..cuts_in_restores {
                 machine.manager = None;
                 machine.sim.restart();
                 machine.sim.cut_after_ops((cut / 5 + 7 * again) % 40);
