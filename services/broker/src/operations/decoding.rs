@@ -190,15 +190,18 @@ impl WithRecords for v1::TailResponse {
 
     fn split(mut self) -> Vec<Self> {
         let runs = runs_of(std::mem::take(&mut self.records));
-        let count = runs.len();
-        let message = |(number, records)| v1::TailResponse {
-            records,
-            skipped: self.skipped.take(),
-            position: self.position.take(),
-            next_offset: self.next_offset.filter(|_| number == count),
-            ..self
-        };
-        (1..).zip(runs).map(message).collect()
+        let next_offset = self.next_offset.take();
+        let mut messages = Vec::new();
+        for records in runs {
+            // Only the first message gets these two fields.
+            let skipped = self.skipped.take();
+            let position = self.position.take();
+            messages.push(v1::TailResponse { records, skipped, position, ..self });
+        }
+        if let Some(last) = messages.last_mut() {
+            last.next_offset = next_offset;
+        }
+        messages
     }
 }
 

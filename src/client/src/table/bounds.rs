@@ -80,7 +80,8 @@ pub(super) async fn look_up(client: &Client, topic: &str) -> Result<Bounds, Clie
         let service = ConsumerServiceClient::new(channel);
         service.max_decoding_message_size(MAX_CONTROL_MESSAGE).list_offsets(request.clone()).await
     };
-    let (mut starts, mut ends) = (Offsets::new(), Offsets::new());
+    let mut starts = Offsets::new();
+    let mut ends = Offsets::new();
     for result in client.call(call).await?.results {
         if let Some(error) = &result.error {
             return Err(ApiError::from_proto(error).into());

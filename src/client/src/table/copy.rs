@@ -93,8 +93,8 @@ impl TableCopy {
             self.tombstones.remove(key);
             let (key, record) = detach(record);
             let current = record.value.is_some().then(|| Arc::clone(&record));
-            if let Some(changes) = changes.as_deref_mut().filter(|_| previous.is_some() || current.is_some())
-            {
+            let is_change = previous.is_some() || current.is_some();
+            if is_change && let Some(changes) = changes.as_deref_mut() {
                 changes.push(TableChange { key: key.clone(), record: current, previous });
             }
             if record.value.is_some() {

@@ -169,7 +169,9 @@ impl Feed {
         if pass.progress.round.is_none() {
             pass.copy.begin_round(&pass.progress.offsets);
         }
-        let (client, topic, read) = (self.client.clone(), self.topic.clone(), pass.progress.offsets.clone());
+        let client = self.client.clone();
+        let topic = self.topic.clone();
+        let read = pass.progress.offsets.clone();
         pass.lookup = Some(Box::pin(async move { (look_up(&client, topic.as_str()).await, read) }));
     }
 
@@ -207,7 +209,9 @@ impl Feed {
     ) -> Result<(), Interruption> {
         let (partition, next, records) = match event {
             Ok(ReaderEvent::Chunk(chunk)) => {
-                let (partition, offset, next) = (chunk.partition, chunk.first_wanted, chunk.next_offset);
+                let partition = chunk.partition;
+                let offset = chunk.first_wanted;
+                let next = chunk.next_offset;
                 let mut decoding = Decoding::new(chunk);
                 let records: Result<Vec<_>, _> = std::iter::from_fn(|| decoding.next_record()).collect();
                 let corrupt =

@@ -111,7 +111,9 @@ pub async fn discover(link: Link<'_>, view: &View, finder: Finder) -> Findings {
             }
         }
     }
-    if let Some(name) = awaited.first().filter(|_| finder == Finder::PromotionOfAll) {
+    if finder == Finder::PromotionOfAll
+        && let Some(name) = awaited.first()
+    {
         let message = format!("the failback does not copy topic {name} yet; see `thalweg mirror describe`");
         findings.problems.push(Problem::transient(message));
     }

@@ -114,8 +114,12 @@ fn of_decimals(read: Decimal, written: Decimal) -> Option<String> {
 /// The number that a decimal has with these digits.
 fn number(of: Decimal, unscaled: impl Into<BigInt>) -> String {
     let unscaled = unscaled.into();
-    let text = of.text(&unscaled.to_signed_bytes_be()).filter(|_| of.scale <= EXAMPLE_DIGITS);
-    text.unwrap_or_else(|| format!("{unscaled}e-{}", of.scale))
+    if of.scale <= EXAMPLE_DIGITS
+        && let Some(text) = of.text(&unscaled.to_signed_bytes_be())
+    {
+        return text;
+    }
+    format!("{unscaled}e-{}", of.scale)
 }
 
 fn of_times(read: TimeType, written: TimeType) -> String {

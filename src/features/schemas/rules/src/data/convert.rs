@@ -22,7 +22,10 @@ impl RecordReader<'_> {
             (Part::Value, decoding.value(), &mut record.value, &mut record.value_schema),
         ];
         for (part, form, data, schema) in parts {
-            let Some(data) = data.as_mut().filter(|_| form != v1::DataForm::Unspecified) else { continue };
+            if form == v1::DataForm::Unspecified {
+                continue;
+            }
+            let Some(data) = data else { continue };
             let schema = schema.get_or_insert_default();
             let converted = match Framed::of(part, data, stored.stored_headers()) {
                 Some(framed) => {
