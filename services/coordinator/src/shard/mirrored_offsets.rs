@@ -81,10 +81,11 @@ impl Shard {
             let Some(topic) = image.topic(&named.topic) else { continue };
             let Some(origin) = topic.takes_mirrored(is_final) else { continue };
             let places = named.partitions.iter().map(|index| (topic.name.clone(), PartitionId(*index)));
-            removed.extend(places.map(|at| (at, origin.era())));
+            let era = origin.era(id.as_str());
+            removed.extend(places.map(|at| (at, era)));
         }
         let forgotten = self.group(id).forget_offsets(|at, offset| {
-            removed.get(at).is_some_and(|era| offset.is_mirrored || era.has_moved(offset.at))
+            removed.get(at).is_some_and(|era| era.shares_offset(offset.at, offset.is_mirrored))
         });
         let has_forgotten = !forgotten.is_empty();
         self.apply(id, forgotten, topics, now, out);
@@ -122,7 +123,9 @@ fn is_new(
     let own = group.offsets.get(&(topic.name.clone(), PartitionId(copied.partition)));
     let Some(own) = own.filter(|own| is_due && own.topic == Some(topic.id)) else { return Ok(is_due) };
     if own.is_mirrored {
-        let must_renew = stage == MirroredOffsets::Final || now.millis_since(own.at) > RENEWAL_MS;
+        let is_of_earlier_mirror = own.at < origin.since;
+        let must_renew =
+            stage == MirroredOffsets::Final || is_of_earlier_mirror || now.millis_since(own.at) > RENEWAL_MS;
         return Ok(must_renew || own.offset.get() != copied.offset || *own.metadata != *copied.metadata);
     }
     // An offset from before a failback may be within the records that were set aside.

@@ -34,6 +34,7 @@ pub mod time;
 pub mod topic_changes;
 pub mod transaction;
 pub mod units;
+pub mod wildcard;
 
 pub use endpoint::{Endpoint, EndpointError};
 pub use error::{ErrorCode, Refusal, Retriable};

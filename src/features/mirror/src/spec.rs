@@ -6,7 +6,8 @@ use thalweg_types::access::ScramMechanism;
 use thalweg_types::config::{self, Overrides};
 use thalweg_types::internal_topics::is_reserved;
 use thalweg_types::limits::{MAX_CONFIG_ENTRIES, MAX_REPLICATION_FACTOR};
-use thalweg_types::successor::REPLACED_BY;
+use thalweg_types::successor::{MovedState, REPLACED_BY};
+use thalweg_types::wildcard::matches_one_of;
 use thalweg_types::{Endpoint, ErrorCode, TopicName};
 
 /// The name of the mechanism that sends the password itself.
@@ -150,10 +151,15 @@ fn configs(given: Overrides) -> Result<Overrides, ApiError> {
 
 /// Whether a mirror copies the topic with this name.
 pub fn wants_topic(spec: &MirrorSpec, name: &str) -> bool {
-    let is_excluded = spec.excluded_topics.iter().any(|pattern| matches(pattern, name));
-    let is_of_brokers = TOPICS_OF_BROKERS.iter().any(|pattern| matches(pattern, name))
-        && spec.topics.iter().all(|pattern| pattern != name);
+    let is_excluded = matches_one_of(&spec.excluded_topics, name);
+    let is_of_brokers =
+        matches_one_of(&TOPICS_OF_BROKERS, name) && spec.topics.iter().all(|pattern| pattern != name);
     !is_reserved(name) && !is_of_brokers && !is_excluded && matches_any(&spec.topics, name)
+}
+
+/// What a planned promotion moves from a Thalweg source besides the records.
+pub fn moved_state(spec: &MirrorSpec) -> MovedState {
+    if matches_all(&spec.groups) { MovedState::All } else { MovedState::Groups(spec.groups.clone()) }
 }
 
 /// Whether the patterns match every name.
@@ -163,31 +169,12 @@ pub fn matches_all(patterns: &[String]) -> bool {
 
 /// Whether one of the patterns matches a name. No patterns stand for all names.
 pub fn matches_any(patterns: &[String], name: &str) -> bool {
-    patterns.is_empty() || patterns.iter().any(|pattern| matches(pattern, name))
-}
-
-fn matches(pattern: &str, name: &str) -> bool {
-    let Some((prefix, rest)) = pattern.split_once('*') else { return pattern == name };
-    let (middle, suffix) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let inner = name.strip_prefix(prefix).and_then(|name| name.strip_suffix(suffix));
-    let after_all =
-        |inner| middle.split('*').try_fold(inner, |rest: &str, part| Some(rest.split_once(part)?.1));
-    inner.and_then(after_all).is_some()
+    patterns.is_empty() || matches_one_of(patterns, name)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_star_stands_for_any_text() {
-        for (pattern, name) in [("a", "a"), ("*", "a"), ("a*", "a"), ("*.eu", "x.eu"), ("a*b*c", "a-c-b-c")] {
-            assert!(matches(pattern, name), "{pattern} {name}");
-        }
-        for (pattern, name) in [("a", "ab"), ("a.b", "a-b"), ("a*a", "a"), ("a*b*c", "a-c"), ("*b*b*", "b")] {
-            assert!(!matches(pattern, name), "{pattern} {name}");
-        }
-    }
 
     #[test]
     fn an_error_repeats_no_credential() {

@@ -60,7 +60,7 @@ fn part_of(
         if let Some(origin) =
             image.topic_by_id(topic.id).and_then(|own| own.takes_mirrored(mirrored.is_final))
         {
-            eras.insert(topic.id, origin.era());
+            eras.insert(topic.id, origin.era(cx.id.as_str()));
             topics.push(topic);
         }
     }

@@ -102,7 +102,7 @@ pub async fn adopt(
     }
     let origin = topics::origin(link, source);
     let successor = own.config.replaced_by.as_ref();
-    let moved_state = successor.map(|one| one.moved_state).unwrap_or_default();
+    let moved_state = successor.map(|one| one.moved_state.clone()).unwrap_or_default();
     let change = TopicChange::Adopt(TopicMirror {
         can_fence: true,
         caught_up_at: successor.map_or(origin.since, |one| one.since),

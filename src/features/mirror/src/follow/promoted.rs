@@ -4,14 +4,14 @@ use super::topics::{is_gone, read_settings, source_of};
 use super::{Link, ends};
 use crate::problem::{Findings, Problem};
 use crate::source::View;
-use crate::spec::{matches_all, wants_topic};
+use crate::spec::{moved_state, wants_topic};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_kafka::source::{self as wire, Bound, Code};
 use thalweg_metadata::mirror::{Phase, Promotion, TopicChange};
 use thalweg_metadata::{MetadataImage, TopicImage};
 use thalweg_offset_import::LogEnds;
-use thalweg_types::successor::{MovedState, REPLACED_BY, Successor};
+use thalweg_types::successor::{MAX_MOVED_STATE_LEN, MovedState, REPLACED_BY, Successor};
 use thalweg_types::{Offset, Timestamp};
 
 /// The most topics that one request fences.
@@ -229,14 +229,25 @@ pub async fn fence(
     Ok(Fenced { view: link.source.view_at(&view.address, Some(&names)).await?, failures })
 }
 
+/// Fails if [`confirm_state`] cannot name the groups and queues that the mirror moves.
+pub fn check_confirmable(link: Link<'_>) -> Result<(), Problem> {
+    if moved_state(link.spec).to_string().len() <= MAX_MOVED_STATE_LEN {
+        return Ok(());
+    }
+    Err(Problem::permanent(format!(
+        "the fence must name the patterns of --group, and has room for {MAX_MOVED_STATE_LEN} bytes; use fewer patterns \
+         with *, by `thalweg mirror alter`"
+    )))
+}
+
 /// Notes in the fences that these promoted topics have got their state. A failback then need not keep what they no longer have.
 pub async fn confirm_state(link: Link<'_>, view: &View, topics: &[Arc<TopicImage>]) -> Result<(), Problem> {
     let names = Vec::from_iter(topics.iter().map(|topic| topic.name.as_str()));
-    let moved_state = if matches_all(&link.spec.groups) { MovedState::All } else { MovedState::Delays };
     let mut values = Vec::new();
     for (topic, successor) in topics.iter().zip(read_successors(link, view, &names).await) {
         if let Some(successor) = successor?.filter(|known| known.topic == topic.id) {
-            values.push((topic.name.as_str(), Successor { moved_state, ..successor }.to_string()));
+            let confirmed = Successor { moved_state: moved_state(link.spec), ..successor };
+            values.push((topic.name.as_str(), confirmed.to_string()));
         }
     }
     for some in values.chunks(FENCES_PER_REQUEST) {

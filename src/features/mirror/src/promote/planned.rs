@@ -10,7 +10,7 @@ use super::{Closed, POLL_INTERVAL, Selection, WAIT_TIME, change_all, close, fini
 use crate::copy::MISSED_DELETIONS;
 use crate::count;
 use crate::follow::groups::{self, Committer, SourceGroup};
-use crate::follow::promoted::{Fenced, can_fence, confirm_state, fence};
+use crate::follow::promoted::{Fenced, can_fence, check_confirmable, confirm_state, fence};
 use crate::follow::topics::Finder;
 use crate::follow::{self, Link, ends, rules, schemas, state, topics};
 use crate::problem::Problem;
@@ -92,6 +92,7 @@ pub(super) async fn promote(
     let stable = read_ends(link, &view, &topics, Bound::StableEnd).await?;
     let open = stable.first_below(&first_ends);
     if carries_state {
+        check_confirmable(link)?;
         let round =
             state::Round { link, address: &view.address, topics: &topics, is_final: false, has_all_topics };
         round.check().await?;

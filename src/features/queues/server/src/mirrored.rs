@@ -43,8 +43,8 @@ struct BothSides {
     own_marked_topics: BTreeSet<TopicId>,
     /// Whether this cluster's queue has only settings.
     has_no_topic: bool,
-    /// Whether it reads a topic of a failback, and the source may never have got it.
-    is_from_before_failback: bool,
+    /// Whether it reads a topic that a forced failover has moved, so that the source may never have got it.
+    is_from_before_failover: bool,
     source: Option<SavedQueue>,
     /// The hash of the source's parts.
     digest: u64,
@@ -57,20 +57,19 @@ impl<'a> MirroredQueues<'a> {
         mirrored: Mirrored<'a>,
     ) -> Result<MirroredQueues<'a>, ApiError> {
         let image = queues.context.metadata.snapshot();
-        let era_of = |id| Some(image.topic_by_id(id)?.mirror.as_ref()?.era());
-        let is_of_failback =
-            |topic: &&TopicCopy| era_of(topic.id).is_some_and(MirrorEra::may_have_unmoved_readers);
-        let of_failback = Vec::from_iter(mirrored.topics.iter().filter(is_of_failback));
         let mut all = BTreeMap::new();
         for shard in shards(own, OFFSETS_TOPIC) {
             for (id, queue) in load(own, shard).await? {
                 let of_mirror = queue.mirrored().filter(|(mirror, _)| mirror == mirrored.mirror);
+                let era_of = |topic| Some(image.topic_by_id(topic)?.mirror.as_ref()?.era(id.as_str()));
                 let own_topics = queue.followed_topics(era_of);
-                let is_from_before_failback = of_failback
-                    .iter()
-                    .any(|topic| queue.reads(topic.id, &topic.name) && !own_topics.contains(&topic.id));
+                let is_from_before_failover = mirrored.topics.iter().any(|topic| {
+                    era_of(topic.id).is_some_and(MirrorEra::follows_failover)
+                        && queue.reads(topic.id, &topic.name)
+                        && !own_topics.contains(&topic.id)
+                });
                 let sides = BothSides {
-                    is_from_before_failback,
+                    is_from_before_failover,
                     own_digest: of_mirror.map(|(_, digest)| *digest),
                     own_topics,
                     own_marked_topics: queue.marked_topics(),
@@ -159,7 +158,7 @@ impl<'a> MirroredQueues<'a> {
             return Ok(vec![format!("queue {id} has settings only in this cluster")]);
         }
         let mut notes = Vec::new();
-        if sides.is_from_before_failback && sides.source.is_none() {
+        if sides.is_from_before_failover && sides.source.is_none() {
             notes.push(format!(
                 "queue {id} stays, although the source lacks it; if it was deleted there, delete it here"
             ));
