@@ -81,7 +81,17 @@ fn both_clusters_register_schemas_under_different_ids_while_topics_move_one_by_o
     copy.ok("mirror promote m --topic t");
     assert_ne!(register(&copy, "t-value", r#""int""#), register(&source, "stays-value", r#""string""#));
     source.write("stays --encode", "\"text\"\n");
+
+    // Each cluster gives the first version of a shared subject to another schema.
+    copy.ok("mirror pause m");
+    let ids = [register(&source, "shared", r#""boolean""#), register(&copy, "shared", r#""double""#)];
+    source.ok(&format!("mirror failback back --from {} --topic t", copy.kafka));
+    assert!(source.ok("mirror promote back").contains("version 1 is version 2 here"));
+    copy.ok("mirror resume m");
     copy.ok("mirror promote m");
+    for site in [&source, &copy] {
+        assert_eq!([register(site, "shared", r#""boolean""#), register(site, "shared", r#""double""#)], ids);
+    }
     assert_eq!(read(&copy, "stays --decode"), "\"text\"\n");
 }
 

@@ -7,7 +7,7 @@ use crate::source::{View, positions};
 use std::time::Duration;
 use thalweg_kafka::source::{self as wire, Bound, Code, SourceTopic};
 use thalweg_runtime::blocking;
-use thalweg_schema_rules::{RegistryFormat, SourceRegistry};
+use thalweg_schema_rules::{MirrorDifferences, RegistryFormat, SourceRegistry};
 use thalweg_types::batch::{BatchError, BatchIter};
 use thalweg_types::config::catalogue::MAX_MESSAGE_BYTES;
 use thalweg_types::internal_topics::SCHEMAS_TOPIC;
@@ -31,8 +31,8 @@ pub struct Reader {
     registry: SourceRegistry,
     /// The first record that cannot be read, and why.
     unreadable: Option<String>,
-    /// The last copy: up to which offset, when, and what it could not copy.
-    copied: Option<(Offset, Instant, Vec<String>)>,
+    /// The last copy: up to which offset, when, and what still differs.
+    copied: Option<(Offset, Instant, MirrorDifferences)>,
 }
 
 impl Reader {
@@ -62,16 +62,16 @@ impl Reader {
             if let Some(mirror) = link.image().mirrors().get(link.name) {
                 mirror.promoted.iter().for_each(|topic| registry.release_topic(topic.as_str()));
             }
-            let problems = link.mirrors.destination.copy_schemas(&own_caller(), registry).await?;
-            self.copied = Some((self.next, Instant::now(), problems));
+            let differences = link.mirrors.destination.copy_schemas(&own_caller(), registry).await?;
+            self.copied = Some((self.next, Instant::now(), differences));
         }
-        let problems = self.copied.iter().flat_map(|(.., problems)| problems).chain(&self.unreadable);
+        let differences =
+            self.copied.as_ref().map(|(.., differences)| differences.clone()).unwrap_or_default();
+        let notes = self.registry.left_out().chain(differences.notes.iter().map(String::as_str));
+        let problems = differences.problems.iter().chain(&self.unreadable);
         let problems =
             problems.map(|text| Problem::permanent(wire::shown(text)).about("a schema is not copied"));
-        Ok(Findings {
-            problems: problems.collect(),
-            notes: self.registry.left_out().map(wire::shown).collect(),
-        })
+        Ok(Findings { problems: problems.collect(), notes: notes.map(wire::shown).collect() })
     }
 
     /// Reads up to the present end of the topic.

@@ -8,11 +8,15 @@ use thalweg_cluster_logs::caller::Caller;
 use thalweg_metadata::TopicImage;
 use thalweg_metadata::mirror::Mirror;
 use thalweg_proto::v1;
-use thalweg_schema_rules::{Change, Registry, SourceRegistry};
+use thalweg_schema_rules::{Change, MirrorDifferences, Registry, SourceRegistry};
 
 impl Schemas {
-    /// Makes this registry agree with the source's. Returns what cannot be copied.
-    pub fn mirror<'a>(&'a self, caller: &'a Caller, source: SourceRegistry) -> CallFuture<'a, Vec<String>> {
+    /// Makes this registry agree with the source's.
+    pub fn mirror<'a>(
+        &'a self,
+        caller: &'a Caller,
+        source: SourceRegistry,
+    ) -> CallFuture<'a, MirrorDifferences> {
         Box::pin(async move {
             let plan = move |base: &Snapshot| base.registry.mirror(&source);
             self.write_in_parts(&self.replica, caller, plan).await

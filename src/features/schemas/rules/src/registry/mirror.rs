@@ -1,12 +1,14 @@
 //! Copies another cluster's registry from the records of its topic (design/mirror.md).
 
 mod confluent;
+mod numbers;
 
 use super::import::copy_one;
 use super::records::Key;
 use super::settings::check_settings;
 use super::{AllRights, Change, Draft, Registry, VersionKey};
 use imbl::ordmap::DiffItem::{Add, Remove, Update};
+use numbers::Numbers;
 use std::sync::Arc;
 use thalweg_proto::internal::v1::SchemaRecord;
 use thalweg_proto::{ApiError, v1};
@@ -103,10 +105,18 @@ impl SourceRegistry {
     }
 }
 
+/// How a registry still differs from its source after a copy, one sentence for each difference.
+#[derive(Debug, Clone, Default)]
+pub struct MirrorDifferences {
+    /// What cannot be copied, for example because an id means another schema here.
+    pub problems: Vec<String>,
+    /// The subjects whose versions have other numbers here.
+    pub notes: Vec<String>,
+}
+
 impl Registry {
-    /// Makes this registry agree with a source: ids, versions, deletions and settings. The answer names what
-    /// cannot be copied, for example because an id means another schema here.
-    pub fn mirror(&self, source: &SourceRegistry) -> Result<Change<Vec<String>>, ApiError> {
+    /// Makes this registry agree with a source: ids, versions, deletions and settings.
+    pub fn mirror(&self, source: &SourceRegistry) -> Result<Change<MirrorDifferences>, ApiError> {
         let mut draft = Draft::new(self);
         let mut problems = Vec::new();
         // The source may have changed a read-only subject in between.
@@ -124,29 +134,34 @@ impl Registry {
         removed.retain(|((subject, _), _)| !source.released.contains(subject));
         removed.sort_by_key(|(_, id)| std::cmp::Reverse(*id));
         for (key, id) in removed {
-            let has =
-                |registry: &Registry| registry.versions.get(key).is_some_and(|version| version.id == *id);
-            if has(&draft.state)
-                && !has(&source.state)
-                && let Err(error) = remove(&mut draft, key)
+            let is_gone_under_any_number = draft.state.is_gone_from(&source.state, &key.0, *id);
+            let is_removed = |own: &&VersionKey| {
+                is_gone_under_any_number || (*own == key && !source.state.has_id_at(key, *id))
+            };
+            for own in
+                Vec::from_iter(draft.state.versions_in_subject(&key.0, *id).filter(is_removed).cloned())
             {
-                problems.push(problem(key, &error));
+                if let Err(error) = remove(&mut draft, &own) {
+                    problems.push(problem(&own, &error));
+                }
             }
         }
 
+        let numbers = Numbers::new(&draft.state, &source.state);
         let mut waiting = Vec::from_iter(source.state.by_id.iter().filter_map(|(_, key)| {
-            source.state.exported(key).filter(|version| !draft.state.agrees(key, &source.state, version))
+            let version = numbers.translate(source.state.exported(key)?);
+            let is_due = !source.released.contains(&key.0) && !draft.state.agrees(&version);
+            is_due.then_some((key, version))
         }));
-        waiting.retain(|version| !source.released.contains(version.subject.as_str()));
         // After an import at the source, a schema can have a lower id than one that it references.
         let failures = loop {
             let before = waiting.len();
             let mut failures = Vec::new();
-            waiting.retain(|version| {
+            waiting.retain(|(key, version)| {
                 let request =
                     v1::ImportSchemasRequest { versions: vec![version.clone()], ..Default::default() };
                 let Err(error) = copy_one(&mut draft, &request) else { return false };
-                failures.push(problem(&(version.subject.as_str().into(), version.version), &error));
+                failures.push(problem(key, &error));
                 true
             });
             if waiting.len() == before {
@@ -168,7 +183,16 @@ impl Registry {
             }
         }
         draft.add(draft.state.skip_ids(source.state.highest_id))?;
-        Ok(Change { records: draft.records, answer: problems })
+        let answer = MirrorDifferences { problems, notes: numbers.notes(&draft.state) };
+        Ok(Change { records: draft.records, answer })
+    }
+
+    /// Whether a source that has deleted an id from a subject no longer has it there, and has meant this registry's schema.
+    fn is_gone_from(&self, source: &Registry, subject: &str, id: i32) -> bool {
+        let is_same_schema = self.schemas.get(&id).is_some_and(|own| {
+            own.is_imported || source.removed_fingerprints(id).any(|removed| *removed == own.fingerprint)
+        });
+        is_same_schema && source.versions_in_subject(subject, id).next().is_none()
     }
 
     /// A version with its schema.
@@ -186,8 +210,11 @@ impl Registry {
     }
 
     /// Whether this registry has a version of the source already. Nothing is parsed.
-    fn agrees(&self, key: &VersionKey, source: &Registry, version: &v1::SchemaVersion) -> bool {
-        self.versions.get(key) == source.versions.get(key)
+    fn agrees(&self, version: &v1::SchemaVersion) -> bool {
+        let key: VersionKey = (version.subject.as_str().into(), version.version);
+        self.versions
+            .get(&key)
+            .is_some_and(|own| own.id == version.id && own.is_deleted == version.is_deleted)
             && self.schemas.get(&version.id).is_some_and(|own| own.schema == version.schema)
     }
 }

@@ -23,7 +23,7 @@ fn converge(registry: &mut Registry, source: &SourceRegistry) -> Vec<String> {
     let change = registry.mirror(source).unwrap();
     change.records.iter().for_each(|record| registry.apply(record).unwrap());
     assert_eq!(registry.mirror(source).unwrap().records, []);
-    change.answer
+    change.answer.problems
 }
 
 fn versions(registry: &Registry) -> Vec<(&str, i32, i32, bool)> {
@@ -176,4 +176,100 @@ fn a_standby_gives_no_id_that_its_source_or_another_standby_gives_next() {
     schema(&mut source, "b", 1, avro(500_001, "B", false));
     assert_eq!(converge(&mut standby, &source), [""; 0]);
     assert!(register(&mut Registry::default(), "Early") > 100_000);
+}
+
+/// Registers an Avro schema as a cluster with a mirror does, and returns its id. It can reference a version of `money`.
+fn register_avro(registry: &mut Registry, subject: &str, schema: &Value, money: Option<i32>) -> i32 {
+    let reference = |version| v1::SchemaReference { name: "Money".into(), subject: "money".into(), version };
+    let schema = v1::Schema {
+        format: v1::SchemaFormat::Avro.into(),
+        text: schema.to_string(),
+        references: Vec::from_iter(money.map(reference)),
+        ..Default::default()
+    };
+    let request =
+        v1::RegisterSchemaRequest { subject: subject.into(), schema: Some(schema), ..Default::default() };
+    let change = registry.register_beside_source(&request, &AllRights).unwrap();
+    change.records.iter().for_each(|record| registry.apply(record).unwrap());
+    change.answer.version.unwrap().id
+}
+
+fn money(field: &str) -> Value {
+    json!({"type": "record", "name": "Money", "fields": [{"name": field, "type": "int", "default": 0}]})
+}
+
+fn with_money(name: &str) -> Value {
+    json!({"type": "record", "name": name, "fields": [{"name": "price", "type": "Money"}]})
+}
+
+fn as_source(registry: &Registry) -> SourceRegistry {
+    let mut source = SourceRegistry::default();
+    for record in registry.records() {
+        source.apply(RegistryFormat::Thalweg, &record.key, record.value.as_deref()).unwrap();
+    }
+    source
+}
+
+/// Lets two registries copy each other at the same time, and checks that they then come to rest.
+fn exchange(first: &mut Registry, second: &mut Registry) {
+    let sources = [as_source(second), as_source(first)];
+    assert_eq!(converge(first, &sources[0]), [""; 0]);
+    assert_eq!(converge(second, &sources[1]), [""; 0]);
+    for (own, other) in [(&*first, &*second), (&*second, &*first)] {
+        let change = own.mirror(&as_source(other)).unwrap();
+        assert_eq!(change.records, []);
+        assert_eq!(change.answer.problems, [""; 0]);
+    }
+}
+
+/// The id of the schema that the first reference of a schema means.
+fn referenced_id(registry: &Registry, id: i32) -> i32 {
+    let reference = &registry.schema(id).unwrap().references[0];
+    registry.version(&reference.subject, reference.version, true).unwrap().1.id
+}
+
+#[test]
+fn versions_with_one_number_are_both_kept_and_references_keep_their_meaning() {
+    let mut first = Registry::default();
+    let common = register_avro(&mut first, "money", &money("common"), None);
+    let mut second = Registry::default();
+    converge(&mut second, &as_source(&first));
+    let cents = register_avro(&mut first, "money", &money("cents"), None);
+    let order = register_avro(&mut first, "order", &with_money("Order"), Some(2));
+    let euros = register_avro(&mut second, "money", &money("euros"), None);
+    let refund = register_avro(&mut second, "refund", &with_money("Refund"), Some(2));
+    let latest = register_avro(&mut second, "money", &money("latest"), None);
+
+    exchange(&mut first, &mut second);
+    assert_eq!(Vec::from_iter(first.ids_of_subject("money")), [latest, euros, cents, common]);
+    assert_eq!(Vec::from_iter(second.ids_of_subject("money")), [cents, latest, euros, common]);
+    for registry in [&first, &second] {
+        assert_eq!(referenced_id(registry, order), cents);
+        assert_eq!(referenced_id(registry, refund), euros);
+    }
+    let mut source = as_source(&second);
+    let notes = first.mirror(&source).unwrap().answer.notes;
+    assert!(matches!(&notes[..], [one] if one.contains("version 2 is version 3 here")), "{notes:?}");
+
+    let mut deletion = Draft::new(&second);
+    remove(&mut deletion, &("money".into(), 3)).unwrap();
+    for record in deletion.records {
+        source.apply(RegistryFormat::Thalweg, &record.key, record.value.as_deref()).unwrap();
+    }
+    assert_eq!(converge(&mut first, &source), [""; 0]);
+    assert_eq!(Vec::from_iter(first.ids_of_subject("money")), [euros, cents, common]);
+}
+
+#[test]
+fn schemas_that_both_registries_have_registered_keep_both_ids() {
+    let mut first = Registry::default();
+    register_avro(&mut first, "money", &money("common"), None);
+    let mut second = Registry::default();
+    converge(&mut second, &as_source(&first));
+    let ids = [&mut first, &mut second].map(|registry| {
+        register_avro(registry, "money", &money("cents"), None);
+        register_avro(registry, "order", &with_money("Order"), Some(2))
+    });
+    exchange(&mut first, &mut second);
+    assert_eq!(Vec::from_iter(second.ids_of_subject("order")), ids);
 }
