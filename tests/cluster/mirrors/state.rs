@@ -272,25 +272,30 @@ fn a_failback_keeps_a_denial_together_with_the_permission_that_it_limits() {
 
 #[test]
 #[ignore = "slow"]
-fn the_last_cluster_of_a_chain_says_that_its_source_can_lag_too() {
+fn the_last_cluster_of_a_chain_reports_the_lag_of_its_source_too() {
     let first = Site::with_topic(&[]);
     let mut second = first.mirrored();
     await_copy(&first, &second, "t");
     let third = second.mirrored();
-    await_text(&third, "mirror describe m", "the source is a standby itself");
+    await_text(&third, "mirror describe m", "missing offsets 0, records behind");
     assert!(!second.ok("mirror describe m").contains("standby itself"));
+    second.ok("mirror pause m");
+    await_text(&third, "mirror describe m", "it is paused");
     second.dev.stop();
     await_text(&third, "mirror describe m", "problem:");
-    assert!(third.ok("mirror promote m --force -o json").contains("the source is a standby itself"));
+    let report = third.ok("mirror promote m --force -o json");
+    assert!(report.contains("the source is a standby itself") && report.contains("it is paused"), "{report}");
 }
 
 #[test]
 #[ignore = "slow"]
-fn a_failback_beside_own_topics_refuses_revoked_rights_and_names_the_readers_that_stay() {
+fn a_failback_beside_own_topics_refuses_revoked_rights_and_deletes_only_readers_that_had_moved() {
     let first = Site::with_topic(&[]);
     first.write("t", "job\n");
-    commit(&first, "app-group", 1);
-    first.ok("queue work app-queue t --until-end");
+    for name in ["app", "local"] {
+        commit(&first, &format!("{name}-group"), 1);
+        first.ok(&format!("queue work {name}-queue t --until-end"));
+    }
     for line in ["acl add ann read *", "acl add role:staff read t", "role grant staff bob"] {
         first.ok(line);
     }
@@ -309,11 +314,10 @@ fn a_failback_beside_own_topics_refuses_revoked_rights_and_names_the_readers_tha
     first.ok("acl remove ann read *");
     first.command("mirror promote back").run().refused(&["user:bob", "opens topic t"]);
     first.ok("role revoke staff bob");
-    let promotion = first.ok("mirror promote back -o json");
-    assert!(
-        promotion.contains("group app-group stays") && promotion.contains("queue app-queue stays"),
-        "{promotion}"
-    );
+    first.ok("mirror promote back");
+    assert!(!first.ok("group list").contains("app-") && !first.ok("queue list").contains("app-"));
+    assert_eq!(committed(&first, "local-group"), Some(1));
+    assert!(first.ok("queue describe local-queue -o json").contains(r#""start_offset":1"#));
 }
 
 #[test]

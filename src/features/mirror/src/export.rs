@@ -1,7 +1,7 @@
 //! The source's side: what this cluster tells the mirror of another one.
 
 use crate::follow::rules::is_of_promoted_topic;
-use crate::{Mirrors, spec};
+use crate::{Mirrors, chain, spec};
 use futures_util::StreamExt;
 use futures_util::future::try_join;
 use futures_util::stream::{self, BoxStream};
@@ -87,12 +87,9 @@ async fn send_state(
         let sent = sender.send_timeout(Ok(message), STALL_TIME).await;
         sent.map_err(|_| ApiError::new(ErrorCode::Throttled, "the mirror reads too slowly"))
     };
-    let is_standby = topics
-        .iter()
-        .filter_map(|topic| image.topic_by_id(topic.id))
-        .any(|topic| topic.unpromoted_mirror().is_some());
-    if is_standby {
-        send_message(ExportStateResponse { is_standby, ..Default::default() }).await?;
+    let earlier_lags = chain::earlier_lags(mirrors, &image, &topics).await;
+    if !earlier_lags.is_empty() {
+        send_message(ExportStateResponse { earlier_lags, ..Default::default() }).await?;
     }
     for kind in KINDS.into_iter().filter(|kind| request.kinds.iter().any(|name| name == kind.name())) {
         let state = mirrors.states.of(kind);
@@ -103,8 +100,12 @@ async fn send_state(
         let send = async {
             while let Some(part) = receiver.recv().await {
                 access.charge_read_quota(part.len());
-                send_message(ExportStateResponse { kind: kind.name().to_owned(), part, is_standby: false })
-                    .await?;
+                send_message(ExportStateResponse {
+                    kind: kind.name().to_owned(),
+                    part,
+                    ..Default::default()
+                })
+                .await?;
             }
             Ok(())
         };

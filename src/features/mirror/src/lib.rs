@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 mod admin;
+mod chain;
 mod copy;
 mod describe;
 mod export;
@@ -41,7 +42,7 @@ use thalweg_offset_import::OffsetImporter;
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::Dialer;
-pub use thalweg_schema_rules::SourceRegistry;
+pub use thalweg_schema_rules::{MirrorDifferences, SourceRegistry};
 use thalweg_state_transfer::States;
 use thalweg_types::config::Overrides;
 use thalweg_types::feature_level::MIRRORED_STATE_LEVEL;
@@ -56,8 +57,12 @@ const TOPICS_PER_COMMAND: usize = 100;
 
 /// The schema registry and the topic defaults of this cluster, as mirrors need them. Each call can be repeated.
 pub trait Destination: Send + Sync {
-    /// Makes the schema registry agree with the source's. Returns what cannot be copied.
-    fn copy_schemas<'a>(&'a self, caller: &'a Caller, source: SourceRegistry) -> CallFuture<'a, Vec<String>>;
+    /// Makes the schema registry agree with the source's.
+    fn copy_schemas<'a>(
+        &'a self,
+        caller: &'a Caller,
+        source: SourceRegistry,
+    ) -> CallFuture<'a, MirrorDifferences>;
 
     /// Keeps new schemas from getting the ids that a source may have used after its last copy.
     fn skip_uncopied_schema_ids<'a>(&'a self, caller: &'a Caller) -> CallFuture<'a, ()>;

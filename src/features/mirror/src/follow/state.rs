@@ -3,8 +3,8 @@
 use super::topics::{source_of, view_all};
 use super::{Link, MAX_PAUSE, publish};
 use crate::problem::{Findings, Problem};
-use crate::spec;
 use crate::tasks::Task;
+use crate::{chain, spec};
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_kafka::source::shown;
@@ -25,8 +25,6 @@ const MAX_PAUSE_FOR_SIZE: Duration = Duration::from_secs(60);
 const BYTES_PER_SECOND: usize = 1 << 20;
 /// The start of each problem with the state.
 pub const SUBJECT: &str = "queues, filters and delayed records";
-/// The note of a mirror in a chain.
-const SOURCE_IS_STANDBY: &str = "the source is a standby itself; its own lag and age add to those shown here";
 
 /// Ends of all copied topics that this cluster has reached, and a time before they were read.
 pub type Reached = Option<(Instant, LogEnds)>;
@@ -50,7 +48,7 @@ pub async fn is_carried(link: Link<'_>, address: &str) -> Result<bool, Problem> 
 
 /// Never ends.
 pub async fn follow(task: &Task, link: Link<'_>, mut reached: watch::Receiver<Reached>) {
-    let mut is_source_standby = false;
+    let mut earlier_lags = Vec::new();
     loop {
         let begun = Instant::now();
         let mut pause = MIN_PAUSE;
@@ -59,20 +57,20 @@ pub async fn follow(task: &Task, link: Link<'_>, mut reached: watch::Receiver<Re
         if is_due && link.is_active() {
             match run_round(link, &mut reached, &mut pause).await {
                 Ok(found) => {
-                    is_source_standby = found.notes.iter().any(|note| note == SOURCE_IS_STANDBY);
                     findings = found;
+                    earlier_lags = findings.notes.extract_if(.., |note| chain::is_note(note)).collect();
                 }
-                Err(problem) => {
-                    // A failover needs this note most when the source is gone.
-                    findings.notes.extend(is_source_standby.then(|| SOURCE_IS_STANDBY.to_owned()));
-                    findings.problems.push(problem);
-                }
+                Err(problem) => findings.problems.push(problem),
             }
             if let Some(following) = &mut *task.status.following.lock()
                 && findings.problems.is_empty()
             {
                 following.state_read_at = Some(begun);
             }
+        }
+        // A failover needs these notes most when the source is gone.
+        if link.image().mirrors().get(link.name).is_some_and(|mirror| !mirror.is_promoted) {
+            findings.notes.splice(..0, earlier_lags.iter().cloned());
         }
         publish(task, "state", findings);
         if is_due {
@@ -137,9 +135,9 @@ impl Round<'_> {
         let request = self.request(replacements.iter().map(|(kind, _)| *kind));
         let mut bytes = 0;
         let mut findings = Findings::default();
-        let add = |ExportStateResponse { kind, part, is_standby }| {
-            if is_standby {
-                findings.notes.push(SOURCE_IS_STANDBY.to_owned());
+        let add = |ExportStateResponse { kind, part, earlier_lags }| {
+            if !earlier_lags.is_empty() {
+                findings.notes = earlier_lags.iter().take(chain::MAX_NOTES).map(|note| shown(note)).collect();
                 return Ok(());
             }
             bytes += part.len();
