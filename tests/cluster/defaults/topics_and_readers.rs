@@ -12,6 +12,7 @@ use thalweg_proto::v1::queue_service_client::QueueServiceClient;
 use thalweg_proto::v1::{self, partition_data::Data, produce_request::Payload};
 use thalweg_tests::kafka_message as message;
 use thalweg_types::ErrorCode;
+use thalweg_types::partitioner::FORMER_COUNTS;
 use tonic::{Code, Status};
 
 fn words(line: &str) -> Vec<&str> {
@@ -127,6 +128,22 @@ async fn partitions_are_added_without_force_only_if_no_record_depends_on_them() 
     let request = message!(CreatePartitionsRequest { topics: vec![topic], timeout_ms: 30_000 });
     let response = kafka::connect(&api).await.call(3, &request).await.unwrap();
     assert_eq!(response.results[0].error_code, 0, "Kafka asks for no consent");
+
+    // Kafka's tools see no new setting. A mirror asks for it by name.
+    for (names, expected) in [(None, None), (Some(vec![FORMER_COUNTS.into()]), Some("2"))] {
+        let resource = message!(DescribeConfigsResource {
+            resource_type: 2,
+            resource_name: "keys".into(),
+            configuration_keys: names
+        });
+        let request = message!(DescribeConfigsRequest { resources: vec![resource] });
+        let response = kafka::connect(&api).await.call(4, &request).await.unwrap();
+        let found = response.results[0].configs.iter().find(|config| &*config.name == FORMER_COUNTS);
+        assert_eq!(found.and_then(|config| config.value.as_deref()), expected);
+    }
+
+    dev.cli(&words("topic alter keys --config cleanup.policy=compact")).run().ok();
+    dev.cli(&words("topic copy keys empty")).run().refused(&["has grown", "former.partition.counts=2"]);
 }
 
 fn values_of(data: Option<Data>) -> Vec<Vec<u8>> {

@@ -39,7 +39,7 @@ impl Dependency {
         match self {
             Dependency::Keys if topic.config.cleanup_policy.compact => format!(
                 "the topic has records with keys: a new value or a tombstone no longer removes the earlier value of \
-                 its key, {of_keys}"
+                 its key, tombstones no longer expire, {of_keys}"
             ),
             Dependency::Keys => format!("the topic has records with keys: {of_keys}"),
             Dependency::MessageIds => format!("the topic has records with message ids: {of_ids}"),

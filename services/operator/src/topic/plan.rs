@@ -152,8 +152,13 @@ fn differences(wanted: &DesiredTopic, found: Option<&TopicView>) -> Vec<Change> 
             changes.push(Change::Set { key: key.clone(), from: from.cloned(), to: to.clone() });
         }
     }
-    // The brokers set the first on new topics if it is the cluster's default. A promoted mirror sets the second.
-    let set_by_brokers = ["remote.storage.enable", thalweg_types::successor::REPLACED_BY];
+    // The brokers set the first on new topics if it is the cluster's default. A promoted mirror sets the second,
+    // and new partitions the third.
+    let set_by_brokers = [
+        "remote.storage.enable",
+        thalweg_types::successor::REPLACED_BY,
+        thalweg_types::partitioner::FORMER_COUNTS,
+    ];
     let is_surplus =
         |key: &String| !wanted.configs.contains_key(key) && !set_by_brokers.contains(&key.as_str());
     let surplus = found.configs.iter().filter(|(key, _)| is_surplus(key));

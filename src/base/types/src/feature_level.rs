@@ -46,8 +46,14 @@ pub const REPLACED_DELAYS_LEVEL: u16 = 20;
 /// The first feature level at which a queue can have a filter, priorities and fairness.
 pub const QUEUE_SELECTION_LEVEL: u16 = 20;
 
+/// The first feature level at which all brokers decode the records of a read, and know a reader's schema.
+pub const DECODING_LEVEL: u16 = 20;
+
 /// From this level on, mirrors carry the state of queues, filters and delayed records. Both clusters need it.
 pub const MIRRORED_STATE_LEVEL: u16 = 20;
+
+/// The first feature level at which a topic records its former numbers of partitions.
+pub const FORMER_COUNTS_LEVEL: u16 = 20;
 
 // The levels below decide the effect of commands in the Raft logs of earlier releases.
 
@@ -109,7 +115,7 @@ pub const LEVEL_DESCRIPTIONS: [(u16, &str); (FEATURE_LEVEL - MIN_SERVING_LEVEL) 
     MIN_INSYNC_LEVEL,
     "elections rely on the default of two in-sync replicas, so a partition survives the loss of its last in-sync replica; \
      the balancer can be paused and throttled, and new partitions avoid full disks; groups can have filters; \
-     only its queue gets a redriven job; \
+     only its queue gets a redriven job; topics record their former numbers of partitions; \
      queues can have filters, priorities and fairness; \
      mirrors carry queues, filters, delayed records and deny rules",
 )];

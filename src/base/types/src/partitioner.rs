@@ -7,6 +7,12 @@ use std::time::Duration;
 /// CreatePartitions answers only after this time, so every later write uses the new count.
 pub const PARTITION_COUNT_LEASE: Duration = Duration::from_secs(2);
 
+/// The topic setting with the numbers of partitions that the topic had before it grew, the oldest first.
+pub const FORMER_COUNTS: &str = "former.partition.counts";
+
+/// The most numbers in [`FORMER_COUNTS`].
+pub const MAX_FORMER_COUNTS: usize = 100;
+
 /// What a user must know who adds partitions to a topic.
 pub const NEW_PARTITIONS_WARNING: &str = "with new partitions, keys and message ids select other partitions: \
     a record can overtake an earlier one with its key, and a repeat of an earlier record can be stored";

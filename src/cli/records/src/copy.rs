@@ -26,7 +26,7 @@ use thalweg_types::delay::DUE_HEADER;
 use thalweg_types::message_id::{
     ID_REUSED, IdFingerprint, STORED_ID_HEADER, fingerprint_header, stored, unnumbered,
 };
-use thalweg_types::partitioner::partition_for_key;
+use thalweg_types::partitioner::{FORMER_COUNTS, partition_for_key};
 use thalweg_types::successor::REPLACED_BY;
 use thalweg_types::{ErrorCode, PartitionId};
 
@@ -70,6 +70,7 @@ pub async fn run(global: &Global, args: CopyArgs) -> Result<(), CliError> {
         refuse_delayed_ids(&source, &args.from).await?;
     }
     let to = prepare_target(&from, &target, &args).await?;
+    refuse_mixed_moves(&from, &to)?;
     let max_message_bytes = setting(&target, &to, "max.message.bytes").await?;
     let mut config = ProducerConfig::default().check_timestamps(false);
     config.max_request_size = config.max_request_size.max(max_message_bytes);
@@ -103,6 +104,25 @@ pub async fn run(global: &Global, args: CopyArgs) -> Result<(), CliError> {
         }
         OutputFormat::Json => print_json(&json!({"from": args.from, "to": args.to, "records": copied})),
     }
+}
+
+/// Fails if a compacted topic has grown, and the target would lose the order between the partitions of a moved key.
+fn refuse_mixed_moves(from: &proto::Topic, to: &proto::Topic) -> Result<(), CliError> {
+    let counts = from.configs.get(FORMER_COUNTS).map_or("", String::as_str);
+    let is_compacted = from.configs.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
+    let is_alike = from.partitions.len() == to.partitions.len()
+        && to.configs.get(FORMER_COUNTS) == from.configs.get(FORMER_COUNTS);
+    if counts.is_empty() || !is_compacted || is_alike {
+        return Ok(());
+    }
+    let error = CliError::failed(format_args!(
+        "{} has grown, so a key can have values in several partitions, and {} could keep an outdated one",
+        from.name, to.name
+    ));
+    Err(error.with_hint(format!(
+        "copy to a topic with {} partitions and {FORMER_COUNTS}={counts}, or write the records of a table to the target",
+        from.partitions.len()
+    )))
 }
 
 /// Fails if the topic has delayed records. They are acknowledged, but no reader gets them before they are due.

@@ -35,7 +35,7 @@ pub const PROMOTION_EPOCH_STEP: i32 = 1_000;
 pub const MAX_SOURCE_EPOCH: LeaderEpoch = LeaderEpoch(i32::MAX - 1_000_000);
 
 /// The topic settings that follow the source.
-pub const COPIED_SETTINGS: [&str; 27] = [
+pub const COPIED_SETTINGS: [&str; 28] = [
     "cleanup.policy",
     "compression.type",
     "dedup.window.ms",
@@ -44,6 +44,7 @@ pub const COPIED_SETTINGS: [&str; 27] = [
     "delay.max.rate",
     "delay.max.records",
     "delete.retention.ms",
+    "former.partition.counts",
     "key.schema.validation",
     "key.subject.name.strategy",
     "max.compaction.lag.ms",
@@ -384,9 +385,10 @@ impl TopicMirror {
         self.first_offsets.get(usize::try_from(partition.get()).ok()?).copied()
     }
 
-    /// Since when the topic is a mirror.
-    pub fn era(&self) -> MirrorEra {
-        MirrorEra { since: self.since, as_primary: self.fork.as_ref().map(|fork| fork.moved_state) }
+    /// Since when the topic is a mirror, and what it was before to the group or queue with this id.
+    pub fn era(&self, reader: &str) -> MirrorEra {
+        let as_primary = self.fork.as_ref().map(|fork| fork.moved_state.of_reader(reader));
+        MirrorEra { since: self.since, as_primary }
     }
 
     /// The fork point of a partition.

@@ -58,6 +58,8 @@ pub struct LogConfig {
     pub max_compaction_lag_ms: Option<i64>,
     /// `delete.retention.ms`: how long tombstones stay after their first compaction. Default 1 day.
     pub delete_retention_ms: i64,
+    /// Whether tombstones never expire, because they may hide values in other partitions. Default false.
+    pub keeps_tombstones: bool,
     /// `dedup.window.ms`: how long a message id is remembered. Default 1 hour.
     pub dedup_window_ms: i64,
     /// `flush.messages`: with write caching, sync after this many records. `None`, the default: never for
@@ -114,6 +116,7 @@ impl Default for LogConfig {
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: None,
             delete_retention_ms: DAY_MS,
+            keeps_tombstones: false,
             dedup_window_ms: 3_600_000,
             flush_messages: None,
             flush_ms: None,
@@ -181,6 +184,7 @@ impl From<&TopicConfig> for LogConfig {
             min_compaction_lag_ms: topic.min_compaction_lag_ms,
             max_compaction_lag_ms: topic.max_compaction_lag_ms,
             delete_retention_ms: topic.delete_retention_ms,
+            keeps_tombstones: !topic.former_partition_counts.is_empty(),
             dedup_window_ms: topic.dedup_window_ms,
             flush_messages: topic.flush_messages,
             flush_ms: topic.flush_ms,

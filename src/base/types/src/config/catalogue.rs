@@ -176,6 +176,9 @@ catalogue! {
     "flush.ms" at_least(0), Milliseconds, "9223372036854775807",
         Int(number) => config { config.flush_ms = unless_never(number) },
         "With write.caching, fsync when the oldest record that is not on disk yet has this age. The default disables this rule.";
+    "former.partition.counts" Kind::Counts, None, "",
+        Counts(counts) => config { config.former_partition_counts = counts },
+        "The numbers of partitions that the topic had before it grew, the oldest first. The cluster sets it. While it is set, compaction keeps all tombstones, because they may hide a value in another partition. Tables need it.";
     "index.interval.bytes" between(0, MAX_I32), Bytes, "4096",
         Int(number) => config { config.index_interval_bytes = number as u64 },
         "The number of log bytes between two entries of the offset index. A lower value makes lookups more exact and the index larger.";

@@ -23,11 +23,12 @@ pub use without_effect::{OF_KAFKA_3, WITHOUT_EFFECT};
 use crate::batch::TimestampType;
 use crate::compression::Compression;
 use crate::feature_level::{
-    BACKUP_LEVEL, DELAYS_LEVEL, HELD_RETENTION_LEVEL, KAFKA_VALUES_LEVEL, MESSAGE_IDS_LEVEL, MIRROR_LEVEL,
-    SUBJECT_STRATEGIES_LEVEL, TIER_LEVEL, VALIDATION_LEVEL,
+    BACKUP_LEVEL, DELAYS_LEVEL, FORMER_COUNTS_LEVEL, HELD_RETENTION_LEVEL, KAFKA_VALUES_LEVEL,
+    MESSAGE_IDS_LEVEL, MIRROR_LEVEL, SUBJECT_STRATEGIES_LEVEL, TIER_LEVEL, VALIDATION_LEVEL,
 };
 use crate::group::GroupId;
 use crate::limits::MAX_REPLICATION_FACTOR;
+use crate::partitioner::FORMER_COUNTS;
 use crate::successor::{REPLACED_BY, Successor};
 use std::collections::BTreeMap;
 
@@ -150,6 +151,8 @@ pub struct TopicConfig {
     pub flush_messages: Option<u64>,
     /// `flush.ms`. Default `None`.
     pub flush_ms: Option<i64>,
+    /// `former.partition.counts`. Default: none.
+    pub former_partition_counts: Vec<usize>,
     /// `index.interval.bytes`. Default 4096.
     pub index_interval_bytes: u64,
     /// `key.schema.validation`. Default `off`.
@@ -237,6 +240,7 @@ impl Default for TopicConfig {
             file_delete_delay_ms: MINUTE_MS,
             flush_messages: None,
             flush_ms: None,
+            former_partition_counts: Vec::new(),
             index_interval_bytes: 4096,
             key_schema_validation: SchemaValidation::Off,
             key_subject_strategy: SubjectStrategy::Topic,
@@ -364,6 +368,7 @@ pub fn level_of_key(key: &str) -> u16 {
     match key {
         "backup.enable" => BACKUP_LEVEL,
         REPLACED_BY => MIRROR_LEVEL,
+        FORMER_COUNTS => FORMER_COUNTS_LEVEL,
         "remote.max.lag.ms" => TIER_LEVEL,
         _ if key.starts_with("retention.queues") => HELD_RETENTION_LEVEL,
         "dedup.window.ms" => MESSAGE_IDS_LEVEL,

@@ -20,7 +20,7 @@ fn the_catalogue_is_sorted_and_matches_the_typed_defaults() {
         assert!(key.doc.ends_with('.'), "{}", key.name);
         assert_eq!(ConfigKey::find(key.name).unwrap().name, key.name);
     }
-    assert_eq!(CATALOGUE.len(), 44);
+    assert_eq!(CATALOGUE.len(), 45);
 }
 
 #[test]
@@ -33,6 +33,7 @@ fn every_key_sets_a_field() {
         ("file.delete.delay.ms", "1"),
         ("flush.messages", "1"),
         ("flush.ms", "1"),
+        ("former.partition.counts", "1"),
         ("index.interval.bytes", "1"),
         ("max.compaction.lag.ms", "1"),
         ("max.message.bytes", "100"),
@@ -102,6 +103,7 @@ fn values_at_the_limits_are_accepted_and_others_refused() {
         ("min.insync.replicas", "1", "0"),
         ("flush.messages", "1", "0"),
         ("flush.ms", "0", "-1"),
+        ("former.partition.counts", "1, 10000", "0,1"),
         ("min.cleanable.dirty.ratio", "1", "1.01"),
         ("min.cleanable.dirty.ratio", "0", "-0.1"),
         ("min.cleanable.dirty.ratio", "0.5", "NaN"),
@@ -208,7 +210,7 @@ fn settings_of_another_version_stay_readable() {
 fn s04_no_setting_names_a_file_an_address_or_a_command() {
     for key in CATALOGUE.iter().chain(WITHOUT_EFFECT) {
         match key.kind {
-            Kind::Replicas | Kind::Version | Kind::Successor => {
+            Kind::Counts | Kind::Replicas | Kind::Version | Kind::Successor => {
                 assert!(normalize(key.name, "/bin/sh").is_err())
             }
             Kind::Int { .. } | Kind::Ratio | Kind::Bool | Kind::CleanupPolicy => {}

@@ -2,7 +2,9 @@
 
 use super::error::{ConfigError, echo};
 use crate::group::GroupId;
-use crate::successor::Successor;
+use crate::limits::MAX_PARTITIONS_PER_TOPIC;
+use crate::partitioner::MAX_FORMER_COUNTS;
+use crate::successor::{MAX_SUCCESSOR_LEN, Successor};
 use std::fmt;
 
 /// The unit of a value.
@@ -68,6 +70,8 @@ pub enum Kind {
     Version,
     /// A list of the ids of queues, which may be empty.
     Queues,
+    /// A list of numbers of partitions, which may be empty.
+    Counts,
     /// A [`Successor`], or nothing.
     Successor,
 }
@@ -91,6 +95,7 @@ pub(crate) enum Value {
     Word(&'static str),
     Text(String),
     Queues(Vec<GroupId>),
+    Counts(Vec<usize>),
 }
 
 impl fmt::Display for Value {
@@ -102,11 +107,14 @@ impl fmt::Display for Value {
             Value::Word(word) => f.write_str(word),
             Value::Text(text) => f.write_str(text),
             Value::Queues(ids) => f.write_str(&Vec::from_iter(ids.iter().map(GroupId::as_str)).join(",")),
+            Value::Counts(counts) => {
+                f.write_str(&Vec::from_iter(counts.iter().map(usize::to_string)).join(","))
+            }
         }
     }
 }
 
-/// The maximum length of a value, in bytes. Longer values are refused without parsing.
+/// The maximum length of a value other than a [`Successor`], in bytes. Longer values are refused without parsing.
 pub const MAX_VALUE_LEN: usize = 1024;
 
 /// The most ids in a list of queues.
@@ -141,6 +149,7 @@ impl Kind {
             Kind::CleanupPolicy => "a list of compact, delete".to_owned(),
             Kind::Replicas => "\"*\" or a list of PARTITION:BROKER".to_owned(),
             Kind::Queues => format!("up to {MAX_QUEUES} ids of queues, separated by commas"),
+            Kind::Counts => format!("up to {MAX_FORMER_COUNTS} numbers of partitions, separated by commas"),
             Kind::Version => "a version, such as 3.0-IV1".to_owned(),
             Kind::Successor => "empty, or CLUSTER-ID/TOPIC-ID/MILLISECONDS".to_owned(),
         })
@@ -149,8 +158,9 @@ impl Kind {
     /// Parses a value of `key`. Surrounding whitespace is ignored, as in Kafka.
     pub(crate) fn parse(self, key: &'static str, unit: Unit, given: &str) -> Result<Value, ConfigError> {
         let text = given.trim();
+        let max_len = if matches!(self, Kind::Successor) { MAX_SUCCESSOR_LEN } else { MAX_VALUE_LEN };
         let value = match self {
-            _ if given.len() > MAX_VALUE_LEN => None,
+            _ if given.len() > max_len => None,
             Kind::Int { min, max, minus_one } => text
                 .parse()
                 .ok()
@@ -169,6 +179,7 @@ impl Kind {
             Kind::CleanupPolicy => cleanup_policy(text),
             Kind::Replicas => is_replica_list(text).then(|| Value::Text(text.to_owned())),
             Kind::Queues => queue_list(text),
+            Kind::Counts => count_list(text),
             Kind::Successor => {
                 (text.is_empty() || Successor::parse(text).is_some()).then(|| Value::Text(text.to_owned()))
             }
@@ -201,6 +212,18 @@ fn queue_list(text: &str) -> Option<Value> {
         }
     }
     (ids.len() <= MAX_QUEUES).then_some(Value::Queues(ids))
+}
+
+fn count_list(text: &str) -> Option<Value> {
+    let mut counts = Vec::new();
+    for number in text.split_terminator(',') {
+        let count = number.trim().parse().ok()?;
+        if !(1..=MAX_PARTITIONS_PER_TOPIC).contains(&count) {
+            return None;
+        }
+        counts.push(count);
+    }
+    (counts.len() <= MAX_FORMER_COUNTS).then_some(Value::Counts(counts))
 }
 
 fn is_version(text: &str) -> bool {

@@ -13,9 +13,12 @@ use crate::image::{MetadataImage, PartitionImage, TopicImage};
 use crate::placement::{Candidate, Placer};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use thalweg_types::config::TopicConfig;
+use thalweg_types::feature_level::FORMER_COUNTS_LEVEL;
 use thalweg_types::limits::{
     MAX_PARTITION_CHANGES, MAX_PARTITIONS_PER_TOPIC, MAX_REPLICATION_FACTOR, sizes_at,
 };
+use thalweg_types::partitioner::{FORMER_COUNTS, MAX_FORMER_COUNTS};
 use thalweg_types::planted::{Bug, planted};
 use thalweg_types::{BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, Refusal};
 
@@ -62,12 +65,30 @@ pub(super) fn extend(image: &mut MetadataImage, command: &CreatePartitions) -> R
     };
 
     let new: Vec<_> = replicas.into_iter().map(|replicas| Arc::new(new_partition(image, replicas))).collect();
-    if let Some(topic) = image.topics.get_mut(&name) {
-        image.counts.add(&new);
-        Arc::make_mut(topic).partitions.extend(new);
-    }
+    let mut grown = before_growth(image, topic);
+    image.counts.add(&new);
+    grown.partitions.extend(new);
+    image.topics.insert(name.clone(), Arc::new(grown));
     reassign_shards(image, None);
     Ok(Response::Topic { name, id })
+}
+
+/// The topic with its present number of partitions as the last of its former ones. A full list loses its oldest.
+pub(super) fn before_growth(image: &MetadataImage, topic: &TopicImage) -> TopicImage {
+    let mut counts = topic.config.former_partition_counts.clone();
+    // A mirror or a recovery can bring the setting before the partitions.
+    let is_noted = counts.contains(&topic.partitions.len());
+    if is_noted || topic.internal || image.feature_level < FORMER_COUNTS_LEVEL {
+        return topic.clone();
+    }
+    if counts.len() == MAX_FORMER_COUNTS {
+        counts.remove(0);
+    }
+    counts.push(topic.partitions.len());
+    let mut overrides = topic.overrides.as_ref().clone();
+    overrides.insert(FORMER_COUNTS.to_owned(), Vec::from_iter(counts.iter().map(usize::to_string)).join(","));
+    let config = Arc::new(TopicConfig::resolve_lossy(&overrides));
+    TopicImage { overrides: Arc::new(overrides), config, configured: image.version, ..topic.clone() }
 }
 
 pub(super) fn alter(image: &mut MetadataImage, command: &AlterPartition) -> Result<Response, Refusal> {

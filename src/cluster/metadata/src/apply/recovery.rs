@@ -187,6 +187,7 @@ fn restore(image: &mut MetadataImage, command: &RestoreTopic) -> Result<Response
         check_topic_count(image)?;
     }
     let mut topic = match before {
+        Some(before) if total > known => super::partitions::before_growth(image, &before),
         Some(before) => before.as_ref().clone(),
         None => {
             let overrides = normalized(&command.overrides, "configs")?;

@@ -1,7 +1,7 @@
 //! Tests of topics: creation, more partitions, configuration, deletion and lookup.
 
 use super::*;
-use thalweg_types::feature_level::LARGE_CLUSTERS_LEVEL;
+use thalweg_types::feature_level::{FORMER_COUNTS_LEVEL, LARGE_CLUSTERS_LEVEL};
 use thalweg_types::limits::*;
 
 #[test]
@@ -141,9 +141,25 @@ fn partitions_grow_and_never_shrink() {
     assert_eq!(cluster.refused(explicit(&[&[0]])).0, ErrorCode::InvalidReplicationFactor);
     cluster.run(explicit(&[&[2, 1]])).unwrap();
     assert_eq!(cluster.state("a", 6), "2 [2 1] 0/0");
+    assert_eq!(cluster.image.topic("a").unwrap().overrides["former.partition.counts"], "3,6");
     cluster.fence(0);
     cluster.fence(1);
     assert_eq!(cluster.refused(grow("a", 8)).0, ErrorCode::InvalidReplicationFactor);
+}
+
+#[test]
+fn the_latest_former_counts_are_recorded_once_all_voters_know_the_setting() {
+    let mut cluster = Cluster::with_brokers(&[0]);
+    let former = |cluster: &Cluster| cluster.image.topic("a").unwrap().config.former_partition_counts.clone();
+    cluster.run(create("a", counts(1, 1))).unwrap();
+    cluster.image.feature_level = FORMER_COUNTS_LEVEL - 1;
+    cluster.run(grow("a", 2)).unwrap();
+    assert!(former(&cluster).is_empty());
+    cluster.image.feature_level = FORMER_COUNTS_LEVEL;
+    for total in 3..=103 {
+        cluster.run(grow("a", total)).unwrap();
+    }
+    assert_eq!(former(&cluster), Vec::from_iter(3..103));
 }
 
 #[test]

@@ -15,6 +15,7 @@ use thalweg_metadata::mirror::{COPIED_SETTINGS, MirrorChange, Phase, TopicChange
 use thalweg_types::config::{
     self, ConfigKey, OTHER_NAMES, Overrides, SchemaValidation, SubjectStrategy, TopicConfig,
 };
+use thalweg_types::partitioner::FORMER_COUNTS;
 use thalweg_types::successor::{REPLACED_BY, Successor};
 use thalweg_types::{ErrorCode, Offset, TopicId, TopicName};
 
@@ -259,7 +260,11 @@ pub async fn copy_settings(link: Link<'_>, view: &View) -> Findings {
                 topic.name, other.cluster
             )));
         }
-        let (wanted, refused) = settings.copied(link);
+        let (mut wanted, refused) = settings.copied(link);
+        // Kafka does not record that a topic has grown, so the mirror keeps what it has seen.
+        if let Some(seen) = topic.overrides.get(FORMER_COUNTS) {
+            wanted.entry(FORMER_COUNTS.to_owned()).or_insert_with(|| seen.clone());
+        }
         findings
             .notes
             .extend(refused.into_iter().map(|why| format!("topic {} keeps a default: {why}", topic.name)));

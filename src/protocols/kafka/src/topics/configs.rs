@@ -19,6 +19,7 @@ use std::collections::HashSet;
 use thalweg_proto::{ApiError, v1};
 use thalweg_types::access::{Operation, Resource};
 use thalweg_types::config::{CATALOGUE, ConfigKey, Kind, OF_KAFKA_3, OTHER_NAMES, Overrides, WITHOUT_EFFECT};
+use thalweg_types::partitioner::FORMER_COUNTS;
 use thalweg_types::successor::REPLACED_BY;
 
 // The kinds of resources.
@@ -105,7 +106,7 @@ pub(super) fn described(
     let keys = CATALOGUE.iter().chain(WITHOUT_EFFECT).chain(OTHER_NAMES);
     // Kafka refuses these if a tool copies the defaults to it.
     let is_unknown_to_kafka = |name: &str| {
-        matches!(name, "write.caching" | "remote.max.lag.ms")
+        matches!(name, "write.caching" | "remote.max.lag.ms" | FORMER_COUNTS)
             || name.contains(".validation")
             || name.ends_with(".subject.name.strategy")
             || name.starts_with("retention.queues")
@@ -120,7 +121,7 @@ pub(super) fn described(
             Kind::Int { .. } => LONG,
             Kind::Ratio => DOUBLE,
             Kind::Bool => BOOLEAN,
-            Kind::CleanupPolicy | Kind::Replicas | Kind::Queues => LIST,
+            Kind::CleanupPolicy | Kind::Replicas | Kind::Queues | Kind::Counts => LIST,
             Kind::Choice(_) | Kind::Version | Kind::Successor => STRING,
         };
         let value = set.get(key.name);
@@ -168,6 +169,9 @@ pub(crate) async fn describe_configs(
         let mut configs: Vec<DescribeConfigsResourceResult> = found.unwrap_or_default();
         if let Some(keys) = configuration_keys.filter(|keys| !keys.is_empty()) {
             configs.retain(|config| keys.contains(&config.name));
+        } else {
+            // In Kafka, new partitions change no setting. A tool would remove this one, or copy it to Kafka.
+            configs.retain(|config| &*config.name != FORMER_COUNTS);
         }
         for config in &mut configs {
             config.documentation.take_if(|_| !request.include_documentation);
@@ -314,8 +318,10 @@ async fn alter_topic(
     let set = to_set(set.iter().map(|(key, value)| (&**key, Some(&**value))))?;
     if resets_others {
         // The brokers or a mirror may have set these, so a tool does not know that it must repeat them.
-        let is_kept =
-            |key: &str| key == REPLACED_BY || (key == "remote.storage.enable" && present[key] == "true");
+        let is_kept = |key: &str| {
+            [REPLACED_BY, FORMER_COUNTS].contains(&key)
+                || (key == "remote.storage.enable" && present[key] == "true")
+        };
         unset = present.keys().filter(|key| !set.contains_key(*key) && !is_kept(key)).cloned().collect();
     }
     if set.is_empty() && unset.is_empty() {

@@ -245,6 +245,7 @@ impl CleanJob {
                     horizon,
                     unreplicated: self.log.0.first_unreplicated(),
                     unread: self.unread,
+                    keeps_tombstones: self.log.0.config().keeps_tombstones,
                 };
                 let generation = rewrite.step(
                     &self.log.0,

@@ -28,6 +28,8 @@ pub(super) struct Rules<'a> {
     pub unreplicated: Offset,
     /// Tombstones from this offset on stay, because a consumer group has not read them.
     pub unread: Offset,
+    /// Whether only a later record of its key removes a tombstone.
+    pub keeps_tombstones: bool,
 }
 
 impl Rules<'_> {
@@ -41,7 +43,7 @@ impl Rules<'_> {
         if self.map.get(key).is_some_and(|last| record.offset < last) {
             return false;
         }
-        if record.value.is_some() || !self.is_horizon_past(batch) {
+        if record.value.is_some() || self.keeps_tombstones || !self.is_horizon_past(batch) {
             return true;
         }
         if record.offset < self.unread {

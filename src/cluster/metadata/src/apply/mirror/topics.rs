@@ -178,7 +178,9 @@ fn extend(
 }
 
 fn configure(image: &mut MetadataImage, topic: &TopicImage, settings: &Overrides) -> Result<(), Refusal> {
-    let unset = COPIED_SETTINGS.into_iter().filter(|key| !settings.contains_key(*key));
+    // A key that the feature level does not have cannot be removed.
+    let is_surplus = |key: &&str| topic.overrides.contains_key(*key) && !settings.contains_key(*key);
+    let unset = COPIED_SETTINGS.into_iter().filter(is_surplus);
     let remove = unset.map(str::to_owned).collect();
     topics::reconfigure(image, &AlterTopicConfig { name: topic.name.clone(), set: settings.clone(), remove })
         .map(drop)
