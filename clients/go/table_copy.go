@@ -26,6 +26,7 @@ type Change struct {
 type tableCopy struct {
 	topic   string
 	log     *slog.Logger
+	order   *tableOrder
 	records map[string]*Record
 	// The recent tombstones. Another partition may still bring an older value.
 	tombstones      map[string]tombstone
@@ -50,11 +51,6 @@ func tableSize(record *Record) int {
 	return size
 }
 
-// isNewer orders records of different partitions, whose offsets say nothing.
-func isNewer(one, other *Record) bool {
-	return cmp.Or(one.Timestamp.Compare(other.Timestamp), cmp.Compare(one.Partition, other.Partition)) > 0
-}
-
 // apply applies the next records of a partition. It appends the changes, unless the list is nil.
 func (c *tableCopy) apply(records []Record, changes *[]Change) *Error {
 	for at := range records {
@@ -67,12 +63,14 @@ func (c *tableCopy) apply(records []Record, changes *[]Change) *Error {
 		key := string(record.Key)
 		previous := c.records[key]
 		if latest := cmp.Or(previous, c.tombstones[key].record); latest != nil {
-			if latest.Partition != record.Partition && isNewer(latest, record) {
-				if err := c.checkOrder(latest, record); err != nil {
+			if latest.Partition != record.Partition {
+				if replaces, err := c.replaces(record, latest); err != nil {
 					return err
+				} else if !replaces {
+					continue
 				}
-				continue
 			}
+			c.order.noteStored(record)
 			c.bytes -= tableSize(latest)
 			delete(c.tombstones, key)
 		}
@@ -93,14 +91,15 @@ func (c *tableCopy) apply(records []Record, changes *[]Change) *Error {
 	return nil
 }
 
-// checkOrder refuses to drop a record that was written after the one with the newer timestamp.
-func (c *tableCopy) checkOrder(newer, record *Record) *Error {
-	if newer.Offset >= c.settled[newer.Partition] {
-		return nil
+// replaces tells whether a record replaces one of another partition. It refuses to drop one that was written later.
+func (c *tableCopy) replaces(record, held *Record) (bool, *Error) {
+	later := c.order.later(record, held)
+	if later != held || held.Offset >= c.settled[held.Partition] {
+		return later == record, nil
 	}
 	text := "offset %d of %s-%d has an older timestamp than an earlier record of its key in another partition; " +
 		"write the right value with a newer timestamp"
-	return &Error{Code: "INVALID_RECORD", Message: fmt.Sprintf(text, record.Offset, c.topic, record.Partition)}
+	return false, &Error{Code: "INVALID_RECORD", Message: fmt.Sprintf(text, record.Offset, c.topic, record.Partition)}
 }
 
 func (c *tableCopy) warnOfMissingKey(record *Record) {

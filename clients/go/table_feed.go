@@ -11,17 +11,17 @@ import (
 
 const (
 	tableLookupInterval = 2 * time.Second
-	// The most loads in a row that may take longer than the tombstones live.
-	maxSlowLoads = 3
+	// The most loads in a row that may miss tombstones, or leave keys undecided.
+	maxFailedLoads = 3
 )
 
 // tableFeed is the goroutine that keeps a table up to date. If its copy may be wrong, it loads a new one, which then
 // replaces it.
 type tableFeed struct {
-	table     *Table
-	options   TableOptions
-	outage    outage
-	slowLoads int
+	table       *Table
+	options     TableOptions
+	outage      outage
+	failedLoads int
 	// The parts of the current pass over the topic.
 	held     *tableCopy
 	progress *tableProgress
@@ -52,8 +52,11 @@ func (f *tableFeed) follow(ctx context.Context, found *bounds) *Error {
 	t := f.table
 	for {
 		err := f.read(ctx, found)
-		if err.is(codeMissedTombstones) {
-			if f.slowLoads++; f.slowLoads > maxSlowLoads {
+		if err.is(codeMissedTombstones) || err.is(codeUnknownOrder) {
+			if f.failedLoads++; f.failedLoads > maxFailedLoads {
+				if err.is(codeUnknownOrder) {
+					return &Error{Code: "INVALID_RECORD", Message: err.Message}
+				}
 				return &Error{Code: "INVALID_CONFIG", Message: "loading " + t.topic + " takes longer than its delete.retention.ms; raise that setting"}
 			}
 		} else if !err.is(codeOutdated) {
@@ -78,9 +81,13 @@ func (f *tableFeed) read(ctx context.Context, first *bounds) *Error {
 	t := f.table
 	f.held = &tableCopy{
 		topic: t.topic, log: t.client.log, maxBytes: f.options.MaxBytes, records: map[string]*Record{}, tombstones: map[string]tombstone{},
+		order: newTableOrder(t.topic, first),
 	}
 	f.progress, f.isServed = newTableProgress(t.topic, first), false
 	f.fetcher = fetcher{client: t.client, topic: t.topic, topicID: idBytes(first.topicID)}
+	for index := range int32(len(first.starts)) {
+		f.fetcher.add(index, first.starts[index])
+	}
 	err := f.takeBounds(first)
 	for hasFailed := false; err == nil; {
 		hasFailed, err = f.step(ctx, hasFailed)
@@ -147,6 +154,9 @@ func (f *tableFeed) apply(chunks []fetched) (err *Error) {
 		if err := f.call(slices.Values(orZero(changes))); err != nil {
 			return err
 		}
+		if err := f.held.order.check(); err != nil {
+			return err
+		}
 		f.table.update(func() { maps.Copy(f.table.visible, offsets) })
 	}
 	return f.endRound()
@@ -169,9 +179,6 @@ func (f *tableFeed) takeBounds(found *bounds) *Error {
 	if err := f.progress.noteBounds(found); err != nil {
 		return err
 	}
-	for index := int32(len(f.fetcher.positions)); int(index) < len(found.starts); index++ {
-		f.fetcher.add(index, found.starts[index])
-	}
 	if !hasReached(before.starts, found.starts) {
 		var gone []Change
 		f.change(func() { gone = f.held.dropBefore(found.starts) })
@@ -190,6 +197,10 @@ func (f *tableFeed) endRound() *Error {
 	f.held.endRound()
 	t := f.table
 	if !f.isServed {
+		f.held.order.noteLoaded(f.held.records, f.progress.bounds.starts)
+		if err := f.held.order.check(); err != nil {
+			return err
+		}
 		var old map[string]*Record
 		t.update(func() { old, t.records = t.records, f.held.records })
 		f.isServed = true
@@ -197,7 +208,7 @@ func (f *tableFeed) endRound() *Error {
 			return err
 		}
 	}
-	f.slowLoads = 0
+	f.failedLoads = 0
 	t.update(func() {
 		t.topicID, t.visible = f.progress.bounds.topicID, maps.Clone(f.progress.offsets)
 		t.caughtUpAt, t.problem, t.isOpen = f.progress.completeAt, "", true

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -14,7 +15,9 @@ import (
 const (
 	defaultTombstoneLife = 24 * time.Hour
 	// The codes of errors after which a table loads again. The application never gets them.
-	codeOutdated, codeMissedTombstones = "OUTDATED", "MISSED_TOMBSTONES"
+	codeOutdated         = "OUTDATED"
+	codeMissedTombstones = "MISSED_TOMBSTONES"
+	codeUnknownOrder     = "UNKNOWN_ORDER"
 )
 
 // bounds is the state of a topic, from after the time at.
@@ -22,6 +25,9 @@ type bounds struct {
 	at            time.Time
 	topicID       string
 	tombstoneLife time.Duration
+	// The numbers of partitions that the topic has had, with the present one last.
+	counts         []int32
+	hasBrokerTimes bool
 	// The ends are those of the acknowledged records.
 	starts, ends map[int32]int64
 }
@@ -44,6 +50,13 @@ func (c *Client) lookUp(ctx context.Context, topic string) (*bounds, *Error) {
 		// A duration has at most 292 years.
 		found.tombstoneLife = time.Duration(min(ms, 1<<42)) * time.Millisecond
 	}
+	for text := range strings.SplitSeq(known.Configs["former.partition.counts"], ",") {
+		if count, err := strconv.ParseInt(text, 10, 32); err == nil {
+			found.counts = append(found.counts, int32(count))
+		}
+	}
+	found.counts = append(found.counts, int32(len(known.Partitions)))
+	found.hasBrokerTimes = known.Configs["message.timestamp.type"] == "LogAppendTime"
 	request, id := &pb.ListOffsetsRequest{IsolationLevel: isolation(true)}, idBytes(known.TopicId)
 	for _, one := range known.Partitions {
 		request.Partitions = append(request.Partitions, &pb.ListOffsetsPartition{Topic: topic, TopicId: id, Partition: one.Partition})
@@ -100,7 +113,7 @@ type tableProgress struct {
 
 func newTableProgress(topic string, first *bounds) *tableProgress {
 	return &tableProgress{
-		topic: topic, bounds: first, offsets: map[int32]int64{}, begun: map[int32]bool{}, completeAt: first.at, tombstoneLife: first.tombstoneLife,
+		topic: topic, bounds: first, offsets: maps.Clone(first.starts), begun: map[int32]bool{}, completeAt: first.at, tombstoneLife: first.tombstoneLife,
 	}
 }
 
@@ -109,12 +122,14 @@ func (p *tableProgress) noteBounds(found *bounds) *Error {
 	if found.topicID != p.bounds.topicID {
 		return &Error{Code: codeOutdated, Message: "the topic was deleted and created again"}
 	}
+	if !slices.Equal(found.counts, p.bounds.counts) {
+		return &Error{Code: codeOutdated, Message: "the topic has more partitions"}
+	}
 	if !hasReached(found.ends, p.offsets) {
 		return &Error{Code: codeOutdated, Message: "the topic has lost records that were read"}
 	}
-	offsets := maps.Clone(found.starts)
-	maps.Copy(offsets, p.offsets)
-	p.bounds, p.offsets, p.tombstoneLife = found, offsets, min(p.tombstoneLife, found.tombstoneLife)
+	p.bounds = found
+	p.tombstoneLife = min(p.tombstoneLife, found.tombstoneLife)
 	if p.round == nil {
 		p.round = &bounds{at: found.at, ends: maps.Clone(found.ends)}
 	}

@@ -107,7 +107,7 @@ def table(trial: Trial) -> None:
 
 
 def table_moved_keys(trial: Trial) -> None:
-    """After partitions are added, a running and a new table have the newest value or tombstone of each moved key."""
+    """After partitions are added, a running and a new table have the latest record of each moved key, or refuse."""
     trial.create_topic(f"--partitions 2 {COMPACT}")
     writer, keys = trial.start("commands"), [f"key {number}" for number in range(24)]
     late = dict.fromkeys((f"late {number}" for number in range(6)), "old")
@@ -127,11 +127,55 @@ def table_moved_keys(trial: Trial) -> None:
     for driver in running, trial.start("table"):
         expect_state(driver, ask(driver, "catch_up"), state, "the table")
 
-    # The running table knows that these writes are later, so it must not drop them silently.
+    # Some keys now return to their first partition, where their old value is.
+    trial.cluster.run(f"topic alter {trial.name} --partitions 4 --force")
+    expect_state(running, ask(running, "catch_up"), state, "after more partitions")
+
+    # These writes are later than their timestamps say, so no table may drop them silently.
     written = trial.produce(message("late", key, timestamp_ms=10**12) for key in late).events("written")
     has_moved = any(one["partition"] != late_before[one["number"]]["partition"] for one in written)
     expect(has_moved, True, "a key with an old timestamp has moved")
     expect(ask(running, "catch_up").get("code"), "INVALID_RECORD", "the error after old timestamps")
+    expect_undecided(trial, "write the key again")
+    trial.cluster.run(f"topic alter {trial.name} --config message.timestamp.type=LogAppendTime")
+    expect(entries(ask(trial.start("table"), "list"))["late 0"], "old", "the value when timestamps decide")
+    trial.cluster.run(f"topic alter {trial.name} --delete-config message.timestamp.type")
+    put(writer, {**late})
+
+    expire_tombstones(trial, writer)
+    driver = trial.start("table")
+    expect_state(driver, ask(driver, "list"), state, "after compaction")
+
+    trial.cluster.run(f"topic alter {trial.name} {COMPACT},delete")
+    trial.cluster.run(f"topic trim {trial.name} --partition 2 --all")
+    expect_undecided(trial, "first records are deleted")
+    trial.cluster.run(f"topic alter {trial.name} --delete-config former.partition.counts")
+    expect_undecided(trial, "former.partition.counts")
+
+
+def expect_undecided(trial: Trial, words: str) -> None:
+    """Checks that a new table refuses the topic's moved keys, with these words."""
+    refusal = trial.start("table").error()
+    expect(refusal["code"], "INVALID_RECORD", "the error of a new table")
+    expect(words in refusal["message"], True, f"`{words}` is in `{refusal['message']}`")
+
+
+def expire_tombstones(trial: Trial, writer: Driver) -> None:
+    """Lets compaction pass the tombstones of all four partitions twice, after which they would be gone."""
+    keys = [f"filler {number}" for number in range(12)]
+    settings = "delete.retention.ms=0", "segment.ms=1", "min.cleanable.dirty.ratio=0"
+    trial.cluster.run(f"topic alter {trial.name}" + "".join(f" --config {one}" for one in settings))
+    positions = put(writer, dict.fromkeys(keys, "first"))
+    expect(len({one["partition"] for one in positions}), 4, "the partitions with fillers")
+
+    def has_replaced(old: str, new: str) -> bool:
+        put(writer, dict.fromkeys(keys, new))
+        return old not in trial.stored()
+
+    wait_for("the first compaction", lambda: has_replaced("first", "second"))
+    wait_for("the second compaction", lambda: has_replaced("second", "third"))
+    trial.cluster.run(f"topic alter {trial.name} --config delete.retention.ms=1d")
+    put(writer, dict.fromkeys(keys))
 
 
 def table_failures(trial: Trial) -> None:

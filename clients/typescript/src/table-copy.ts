@@ -5,6 +5,7 @@ import type { Logger } from "./connection.js";
 import { ThalwegError } from "./error.js";
 import type { Record as WireRecord } from "./gen/thalweg/v1/common_pb.js";
 import { ConsumerRecord, type Header } from "./record.js";
+import type { Order, Written } from "./table-order.js";
 
 /** The bytes that a record and a header count beside their data. */
 const [RECORD_BYTES, HEADER_BYTES] = [256, 128];
@@ -22,10 +23,7 @@ export interface Change {
 }
 
 /** A record whose bytes are Latin-1 text. A `Buffer` would keep its whole response in memory. */
-export interface Entry {
-  partition: number;
-  offset: number;
-  timestampMs: number;
+export interface Entry extends Written {
   value: string | null;
   headers: Header<string | null>[];
 }
@@ -72,14 +70,10 @@ function size(key: string, entry: Entry): number {
   return bytes;
 }
 
-/** Orders entries of different partitions, whose offsets say nothing. */
-function isNewer(one: Entry, other: Entry): boolean {
-  return (one.timestampMs - other.timestampMs || one.partition - other.partition) > 0;
-}
-
 /** The latest record of each key, from one pass over a topic. */
 export class Copy {
   readonly entries = new Map<string, Entry>();
+  readonly order: Order;
   /** The recent tombstones. Another partition may still bring an older value. */
   readonly #tombstones = new Map<string, { entry: Entry; round: number }>();
   readonly #topic: string;
@@ -93,7 +87,8 @@ export class Copy {
   #bytes = 0;
   #hasWarned = false;
 
-  constructor(topic: string, maxBytes: number, log: Logger) {
+  constructor(topic: string, maxBytes: number, order: Order, log: Logger) {
+    this.order = order;
     this.#topic = topic;
     this.#maxBytes = maxBytes;
     this.#log = log;
@@ -111,10 +106,8 @@ export class Copy {
       const previous = this.entries.get(key);
       const latest = previous ?? this.#tombstones.get(key)?.entry;
       if (latest) {
-        if (latest.partition !== entry.partition && isNewer(latest, entry)) {
-          this.#checkOrder(latest, entry);
-          continue;
-        }
+        if (latest.partition !== entry.partition && !this.#replaces(key, entry, latest)) continue;
+        this.order.noteStored(key, entry);
         this.#bytes -= size(key, latest);
         this.#tombstones.delete(key);
       }
@@ -130,10 +123,11 @@ export class Copy {
     }
   }
 
-  /** Refuses to drop an entry that was written after the one with the newer timestamp. */
-  #checkOrder(newer: Entry, { partition, offset }: Entry): void {
-    if (newer.offset >= (this.#settled.get(newer.partition) ?? 0)) return;
-    const place = `offset ${offset} of ${this.#topic}-${partition}`;
+  /** Whether an entry replaces one of another partition. Refuses to drop one that was written later. */
+  #replaces(key: string, entry: Entry, held: Entry): boolean {
+    const later = this.order.later(key, entry, held);
+    if (later !== held || held.offset >= (this.#settled.get(held.partition) ?? 0)) return later === entry;
+    const place = `offset ${entry.offset} of ${this.#topic}-${entry.partition}`;
     const text = `${place} has an older timestamp than an earlier record of its key in another partition`;
     throw new ThalwegError("INVALID_RECORD", `${text}; write the right value with a newer timestamp`);
   }

@@ -2,6 +2,7 @@ import type { Connection } from "./connection.js";
 import { asThalwegError, checkFinished, ThalwegError } from "./error.js";
 import { type Chunk, Fetcher, Outage } from "./fetcher.js";
 import { type Change, Copy, differences, type Entry, type EntryChange, toChange } from "./table-copy.js";
+import { Order, UnknownOrder } from "./table-order.js";
 import {
   type Bounds,
   hasReached,
@@ -14,8 +15,8 @@ import {
 import { backoff, Notifier, sleep, turnOfEventLoop } from "./waiting.js";
 
 const LOOKUP_INTERVAL_MS = 2_000;
-/** The most loads in a row that may take longer than the tombstones live. */
-const MAX_SLOW_LOADS = 3;
+/** The most loads in a row that may miss tombstones, or leave keys undecided. */
+const MAX_FAILED_LOADS = 3;
 
 interface FeedOptions {
   onChange?: (change: Change) => unknown;
@@ -28,7 +29,6 @@ interface FeedOptions {
 interface Pass {
   held: Copy;
   progress: Progress;
-  fetcher: Fetcher;
 }
 
 /** Keeps a table up to date. If its copy may be wrong, it loads a new one, which then replaces it. */
@@ -46,7 +46,7 @@ export class Feed {
   readonly #topic: string;
   readonly #options: FeedOptions;
   readonly #outage: Outage;
-  #slowLoads = 0;
+  #failedLoads = 0;
 
   constructor(connection: Connection, topic: string, options: FeedOptions) {
     this.#connection = connection;
@@ -60,7 +60,9 @@ export class Feed {
     for (let bounds = first; ; bounds = await this.#lookUpAgain()) {
       const reason = await this.#read(bounds).catch((thrown: unknown) => thrown);
       if (!(reason instanceof Outdated)) throw reason;
-      if (reason instanceof MissedTombstones && ++this.#slowLoads > MAX_SLOW_LOADS) {
+      if (reason instanceof MissedTombstones || reason instanceof UnknownOrder) this.#failedLoads++;
+      if (this.#failedLoads > MAX_FAILED_LOADS) {
+        if (reason instanceof UnknownOrder) throw new ThalwegError("INVALID_RECORD", reason.message);
         const text = `loading ${this.#topic} takes longer than its delete.retention.ms; raise that setting`;
         throw new ThalwegError("INVALID_CONFIG", text);
       }
@@ -86,10 +88,11 @@ export class Feed {
   /** Reads the topic from its beginning into a new copy, until that is outdated. */
   async #read(first: Bounds): Promise<never> {
     const { maxBytes, signal } = this.#options;
-    const held = new Copy(this.#topic, maxBytes, this.#connection.log);
+    const held = new Copy(this.#topic, maxBytes, new Order(this.#topic, first), this.#connection.log);
     const progress = new Progress(this.#topic, first);
     const fetcher = new Fetcher(this.#connection, this.#topic, first.topicId, { signal });
-    const pass = { held, progress, fetcher };
+    for (const [partition, start] of first.starts) fetcher.seek(partition, BigInt(start));
+    const pass = { held, progress };
     await this.#takeBounds(pass, first);
     for (let failures: ThalwegError[] = []; ;) {
       const isDue = failures.length > 0 || Math.abs(Date.now() - progress.bounds.at) >= LOOKUP_INTERVAL_MS;
@@ -119,6 +122,7 @@ export class Feed {
     for (const chunk of chunks) pass.held.apply(chunk.records, changes);
     if (isServed) {
       await this.#call(changes ?? []);
+      pass.held.order.check();
       for (const { partition, next } of chunks) this.visible.set(partition, next);
       this.changed.notify();
     }
@@ -126,13 +130,10 @@ export class Feed {
   }
 
   async #takeBounds(pass: Pass, bounds: Bounds): Promise<void> {
-    const { held, progress, fetcher } = pass;
+    const { held, progress } = pass;
     const before = progress.bounds;
     if (!progress.round) held.beginRound(progress.offsets);
     progress.noteBounds(bounds);
-    for (const [partition, start] of bounds.starts) {
-      if (!fetcher.positions.has(partition)) fetcher.seek(partition, BigInt(start));
-    }
     if (!hasReached(before.starts, bounds.starts)) {
       const gone = held.dropBefore(bounds.starts);
       if (held.entries === this.entries) await this.#call(gone);
@@ -146,13 +147,17 @@ export class Feed {
     if (caughtUpAt === undefined) return;
     held.endRound();
     const old = this.entries;
+    if (old !== held.entries) {
+      held.order.noteLoaded(held.entries, progress.bounds.starts);
+      held.order.check();
+    }
     this.entries = held.entries;
     if (old !== held.entries) await this.#call(differences(old, held.entries));
     this.topicId = progress.bounds.topicId;
     this.visible = new Map(progress.offsets);
     this.caughtUpAt = caughtUpAt;
     this.problem = undefined;
-    this.#slowLoads = 0;
+    this.#failedLoads = 0;
     this.changed.notify();
   }
 

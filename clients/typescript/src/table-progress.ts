@@ -1,5 +1,6 @@
 // Decides when a table has caught up, and when it must load again. See docs/internals/design/tables.md.
 
+import { isDeepStrictEqual } from "node:util";
 import { metadata } from "./admin.js";
 import type { Connection } from "./connection.js";
 import { fromField, ThalwegError } from "./error.js";
@@ -17,6 +18,9 @@ export interface Bounds {
   at: number;
   topicId: string;
   tombstoneMs: number;
+  /** The numbers of partitions that the topic has had, with the present one last. */
+  counts: number[];
+  hasBrokerTimes: boolean;
   starts: Offsets;
   /** The ends of the acknowledged records. */
   ends: Offsets;
@@ -47,10 +51,13 @@ export async function lookUp(
   const { results } = await connection.call(ConsumerService.method.listOffsets, request, deadline, control);
   const error = results.find((result) => result.error)?.error;
   if (error) throw fromField(error);
+  const formerCounts = (configs["former.partition.counts"] ?? "").split(",").filter((count) => count !== "");
   return {
     at,
     topicId,
     tombstoneMs: Number(configs["delete.retention.ms"] ?? DEFAULT_TOMBSTONE_MS),
+    counts: [...formerCounts.map(Number), partitions.length],
+    hasBrokerTimes: configs["message.timestamp.type"] === "LogAppendTime",
     starts: new Map(results.map((one) => [one.partition, Number(one.logStartOffset ?? 0)])),
     ends: new Map(results.map((one) => [one.partition, Number(one.acknowledgedEndOffset ?? one.offset)])),
   };
@@ -76,7 +83,7 @@ export function hasReached(offsets: Offsets, ends: Offsets): boolean {
 /** The offsets and rounds of one pass over a topic. A round reads up to the ends of one lookup. */
 export class Progress {
   bounds: Bounds;
-  offsets: Offsets = new Map();
+  readonly offsets: Offsets;
   round: { at: number; ends: Offsets } | undefined;
   readonly #topic: string;
   readonly #begun = new Set<number>();
@@ -89,6 +96,7 @@ export class Progress {
   constructor(topic: string, bounds: Bounds) {
     this.#topic = topic;
     this.bounds = bounds;
+    this.offsets = new Map(bounds.starts);
     this.#completeAt = bounds.at;
     this.#tombstoneMs = bounds.tombstoneMs;
   }
@@ -96,9 +104,9 @@ export class Progress {
   /** Takes the result of a lookup, and begins a round if none runs. */
   noteBounds(bounds: Bounds): void {
     if (bounds.topicId !== this.bounds.topicId) throw new Outdated("the topic was deleted and created again");
+    if (!isDeepStrictEqual(bounds.counts, this.bounds.counts)) throw new Outdated("the topic has more partitions");
     if (!hasReached(bounds.ends, this.offsets)) throw new Outdated("the topic has lost records that were read");
     this.bounds = bounds;
-    this.offsets = new Map([...bounds.starts, ...this.offsets]);
     this.#tombstoneMs = Math.min(this.#tombstoneMs, bounds.tombstoneMs);
     this.#checkGaps();
     this.round ??= { at: bounds.at, ends: new Map(bounds.ends) };

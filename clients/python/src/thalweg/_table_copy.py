@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from ._errors import Error, log
 from ._records import Record
+from ._table_order import Order
 
 DEFAULT_MAX_BYTES = 256 << 20
 # The bytes that a record and a header count beside their data.
@@ -31,8 +32,9 @@ def _size(record: Record) -> int:
 class Copy:
     """The latest record of each key, from one pass over a topic. One thread changes it."""
 
-    def __init__(self, topic: str, max_bytes: int) -> None:
+    def __init__(self, topic: str, max_bytes: int, order: Order) -> None:
         self._topic, self._max_bytes = topic, max_bytes
+        self.order = order
         self.records: dict[bytes, Record] = {}
         # The recent tombstones, with the number of their round. Another partition may still bring an older value.
         self._tombstones: dict[bytes, tuple[Record, int]] = {}
@@ -55,9 +57,9 @@ class Copy:
             if not previous and key in tombstones:
                 latest = tombstones[key][0]
             if latest:
-                if latest.partition != record.partition and _rank(latest) > _rank(record):
-                    self._check_order(latest, record)
+                if latest.partition != record.partition and not self._replaces(key, record, latest):
                     continue
+                self.order.note_stored(key, record)
                 self._bytes -= _size(latest)
                 tombstones.pop(key, None)
             self._bytes += _size(record)
@@ -72,12 +74,14 @@ class Copy:
             if changes is not None and (previous or record.value is not None):
                 changes.append(Change(key, held.get(key), previous))
 
-    def _check_order(self, newer: Record, record: Record) -> None:
-        """Refuses to drop a record that was written after the one with the newer timestamp."""
-        if newer.offset < self._settled.get(newer.partition, 0):
+    def _replaces(self, key: bytes, record: Record, held: Record) -> bool:
+        """Returns whether a record replaces one of another partition. Refuses to drop one that was written later."""
+        later = self.order.later(key, record, held)
+        if later is held and held.offset < self._settled.get(held.partition, 0):
             place = f"offset {record.offset} of {self._topic}-{record.partition}"
             text = f"{place} has an older timestamp than an earlier record of its key in another partition"
             raise Error("INVALID_RECORD", f"{text}; write the right value with a newer timestamp")
+        return later is record
 
     def _warn_of_missing_key(self, record: Record) -> None:
         if not self._has_warned:
@@ -102,11 +106,6 @@ class Copy:
         self._settled = self._before_round
         for key in [key for key, (_, number) in self._tombstones.items() if number < self._round]:
             self._bytes -= _size(self._tombstones.pop(key)[0])
-
-
-def _rank(record: Record) -> tuple[int, int]:
-    """Orders records of different partitions, whose offsets say nothing."""
-    return record.timestamp_ms, record.partition
 
 
 def differences(old: dict[bytes, Record], new: dict[bytes, Record]) -> Iterator[Change]:

@@ -14,6 +14,7 @@ from ._errors import Error, copy, log
 from ._fetcher import Fetcher, Outage
 from ._records import Position, Record
 from ._table_copy import Change, Copy, differences
+from ._table_order import Order, UnknownOrder
 from ._table_progress import Bounds, MissedTombstones, Outdated, Progress, has_reached, look_up
 from ._waiting import after_fork, cancellable, deadline_in, now, sleep, wait
 
@@ -22,8 +23,8 @@ Notify = Callable[[Iterable[Change]], object]
 
 # The seconds between two lookups, and the greatest age of the last round of a table that has caught up.
 _LOOKUP_INTERVAL, _MAX_AGE = 2.0, 10.0
-# The most loads in a row that may take longer than the tombstones live.
-_MAX_SLOW_LOADS = 3
+# The most loads in a row that may miss tombstones, or leave keys undecided.
+_MAX_FAILED_LOADS = 3
 
 
 class Feed:
@@ -37,7 +38,7 @@ class Feed:
         self._changed = threading.Condition()
         self._served: Copy | None = None
         self._is_open = False
-        self._slow_loads = 0
+        self._failed_loads = 0
         # The topic's id, and the offsets below which all changes are visible. A problem empties them.
         self._visible: tuple[str, dict[int, int]] = "", {}
         self._caught_up_at = -math.inf
@@ -144,8 +145,10 @@ class Feed:
             try:
                 self._read(bounds, outage)
             except Outdated as reason:
-                self._slow_loads += isinstance(reason, MissedTombstones)
-                if self._slow_loads > _MAX_SLOW_LOADS:
+                self._failed_loads += isinstance(reason, MissedTombstones | UnknownOrder)
+                if self._failed_loads > _MAX_FAILED_LOADS:
+                    if isinstance(reason, UnknownOrder):
+                        raise Error("INVALID_RECORD", str(reason)) from None
                     text = f"loading {self._topic} takes longer than its delete.retention.ms; raise that setting"
                     raise Error("INVALID_CONFIG", text) from None
                 log.warning("the table of %s loads again: %s", self._topic, reason)
@@ -155,9 +158,12 @@ class Feed:
 
     def _read(self, bounds: Bounds, outage: Outage) -> None:
         """Reads the topic from its beginning into a new copy, until that is outdated."""
-        held, progress = Copy(self._topic, self._max_bytes), Progress(self._topic, bounds)
+        held = Copy(self._topic, self._max_bytes, Order(self._topic, bounds))
+        progress = Progress(self._topic, bounds)
         fetcher = Fetcher(self._connection, self._topic, bounds.topic_id)
-        self._take_bounds(bounds, held, progress, fetcher)
+        for index, start in bounds.starts.items():
+            fetcher.seek(index, start)
+        self._take_bounds(bounds, held, progress)
         failures: list[Error] = []
         while not self._failure:
             is_due = bool(failures) or not 0 <= time.time() - progress.bounds.at < _LOOKUP_INTERVAL
@@ -168,7 +174,7 @@ class Feed:
                 except Error as error:
                     failures.append(error)
                 else:
-                    self._take_bounds(bounds, held, progress, fetcher)
+                    self._take_bounds(bounds, held, progress)
             # The broker does not end its wait for the marker of a transaction, which may be all that a round lacks.
             chunks, refused = fetcher.fetch(100 if progress.round else 1000)
             if any(one.code == "OFFSET_OUT_OF_RANGE" for one in refused.values()):
@@ -183,17 +189,16 @@ class Feed:
                 held.apply(chunk.records, changes)
             if held is self._served:
                 self._call(changes or ())
+                held.order.check()
                 self._show(progress, {chunk.partition: chunk.next for chunk in chunks})
             self._end_round(held, progress)
             outage.endure(failures, bool(chunks))
 
-    def _take_bounds(self, bounds: Bounds, held: Copy, progress: Progress, fetcher: Fetcher) -> None:
+    def _take_bounds(self, bounds: Bounds, held: Copy, progress: Progress) -> None:
         before = progress.bounds
         if not progress.round:
             held.begin_round(progress.offsets)
         progress.note_bounds(bounds)
-        for index in range(len(fetcher.positions), len(bounds.starts)):
-            fetcher.seek(index, bounds.starts[index])
         if not has_reached(before.starts, bounds.starts):
             gone = held.drop_before(bounds.starts)
             if held is self._served:
@@ -205,11 +210,14 @@ class Feed:
         if (caught_up_at := progress.end_round()) is None:
             return
         held.end_round()
+        if held is not self._served:
+            held.order.note_loaded(held.records, progress.bounds.starts)
+            held.order.check()
         with self._changed:
             old, self._served = self._served, None if self._failure else held
         if held is not old:
             self._call(differences(old.records if old else {}, held.records))
-        self._caught_up_at, self._problem, self._slow_loads, self._is_open = caught_up_at, None, 0, True
+        self._caught_up_at, self._problem, self._failed_loads, self._is_open = caught_up_at, None, 0, True
         self._show(progress, progress.offsets)
 
     def _call(self, changes: Iterable[Change]) -> None:

@@ -20,6 +20,9 @@ class Bounds(NamedTuple):
     at: float
     topic_id: str
     tombstone_seconds: float
+    counts: list[int]
+    """The numbers of partitions that the topic has had, with the present one last."""
+    has_broker_times: bool
     starts: dict[int, int]
     ends: dict[int, int]
     """The ends of the acknowledged records."""
@@ -48,7 +51,10 @@ def look_up(connection: Connection, topic: str, deadline: float | None = None) -
     tombstone_seconds = int(known.configs.get("delete.retention.ms", _DEFAULT_TOMBSTONE_MS)) / 1000
     starts = {one.partition: one.log_start_offset for one in results}
     ends = {one.partition: max(one.offset, one.acknowledged_end_offset) for one in results}
-    return Bounds(at, known.topic_id, tombstone_seconds, starts, ends)
+    former_counts = [int(count) for count in known.configs.get("former.partition.counts", "").split(",") if count]
+    counts = [*former_counts, len(known.partitions)]
+    has_broker_times = known.configs.get("message.timestamp.type") == "LogAppendTime"
+    return Bounds(at, known.topic_id, tombstone_seconds, counts, has_broker_times, starts, ends)
 
 
 def _check_retention(topic: str, configs: Mapping[str, str]) -> None:
@@ -72,7 +78,7 @@ class Progress:
 
     def __init__(self, topic: str, bounds: Bounds) -> None:
         self._topic, self.bounds = topic, bounds
-        self.offsets: dict[int, int] = {}
+        self.offsets = bounds.starts.copy()
         self.round: Bounds | None = None
         self._begun: set[int] = set()
         # No tombstone from before this time is missing.
@@ -85,9 +91,11 @@ class Progress:
         """Takes the result of a lookup, and begins a round if none runs."""
         if bounds.topic_id != self.bounds.topic_id:
             raise Outdated("the topic was deleted and created again")
+        if bounds.counts != self.bounds.counts:
+            raise Outdated("the topic has more partitions")
         if not has_reached(bounds.ends, self.offsets):
             raise Outdated("the topic has lost records that were read")
-        self.bounds, self.offsets = bounds, bounds.starts | self.offsets
+        self.bounds = bounds
         self._tombstone_seconds = min(self._tombstone_seconds, bounds.tombstone_seconds)
         self._check_gaps()
         self.round = self.round or bounds

@@ -8,6 +8,7 @@ use crate::{Client, ClientError, proto};
 use bytes::Bytes;
 use std::time::{Duration, SystemTime};
 use thalweg_proto::ApiError;
+use thalweg_types::partitioner::FORMER_COUNTS;
 use thalweg_types::{ErrorCode, Offset, PartitionId, TopicId};
 
 const DEFAULT_TOMBSTONE_LIFE: Duration = Duration::from_hours(24);
@@ -18,6 +19,9 @@ pub(super) struct Bounds {
     pub(super) at: SystemTime,
     pub(super) topic_id: TopicId,
     pub(super) tombstone_life: Duration,
+    /// The numbers of partitions that the topic has had, with the present one last.
+    pub(super) counts: Vec<u32>,
+    pub(super) has_broker_times: bool,
     pub(super) starts: Offsets,
     /// The ends of the acknowledged records.
     pub(super) ends: Offsets,
@@ -92,5 +96,10 @@ pub(super) async fn look_up(client: &Client, topic: &str) -> Result<Bounds, Clie
     }
     let setting = described.configs.get("delete.retention.ms").and_then(|ms| ms.parse().ok());
     let tombstone_life = setting.map_or(DEFAULT_TOMBSTONE_LIFE, Duration::from_millis);
-    Ok(Bounds { at, topic_id, tombstone_life, starts, ends })
+    let former_counts = described.configs.get(FORMER_COUNTS).map_or("", String::as_str);
+    let mut counts = Vec::from_iter(former_counts.split(',').filter_map(|count| count.parse().ok()));
+    counts.push(described.partitions.len() as u32);
+    let has_broker_times =
+        described.configs.get("message.timestamp.type").is_some_and(|kind| kind == "LogAppendTime");
+    Ok(Bounds { at, topic_id, tombstone_life, counts, has_broker_times, starts, ends })
 }

@@ -1,13 +1,14 @@
 //! The records of a table, and the rules by which they change.
 
 use super::TableError;
+use super::order::{Later, Order};
 use super::progress::Offsets;
 use crate::{ConsumerRecord, RecordHeader};
 use bytes::Bytes;
 use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::sync::Arc;
-use thalweg_types::{PartitionId, Timestamp, TopicName};
+use thalweg_types::TopicName;
 
 /// The bytes that a record counts beside its data.
 const RECORD_BYTES: usize = 256;
@@ -33,6 +34,7 @@ pub struct TableChange {
 pub(super) struct TableCopy {
     topic: TopicName,
     max_bytes: usize,
+    pub(super) order: Order,
     pub(super) records: Arc<RwLock<Records>>,
     /// The recent tombstones, with the number of their round. Another partition may still bring an older value.
     tombstones: HashMap<Bytes, (Arc<ConsumerRecord>, u64)>,
@@ -46,11 +48,12 @@ pub(super) struct TableCopy {
 }
 
 impl TableCopy {
-    pub(super) fn new(topic: TopicName, max_bytes: usize) -> TableCopy {
+    pub(super) fn new(topic: TopicName, max_bytes: usize, order: Order) -> TableCopy {
         let (records, tombstones, before_round, settled) = Default::default();
         TableCopy {
             topic,
             max_bytes,
+            order,
             records,
             tombstones,
             round: 0,
@@ -76,14 +79,17 @@ impl TableCopy {
                 continue;
             };
             let latest = held.get(key).or_else(|| self.tombstones.get(key).map(|(tombstone, _)| tombstone));
-            if let Some(newer) =
-                latest.filter(|one| one.partition != record.partition && rank(one) > rank(&record))
-            {
-                if self.settled.get(&newer.partition).is_some_and(|end| newer.offset < *end) {
-                    return Err(TableError::OlderTimestamp { at: record.at(), offset: record.offset });
+            if let Some(other) = latest.filter(|one| one.partition != record.partition) {
+                let is_settled = self.settled.get(&other.partition).is_some_and(|end| other.offset < *end);
+                match self.order.later(key, &record, other) {
+                    Later::Read => {}
+                    Later::Held if is_settled => {
+                        return Err(TableError::OlderTimestamp { at: record.at(), offset: record.offset });
+                    }
+                    Later::Held | Later::Unknown => continue,
                 }
-                continue;
             }
+            self.order.note_stored(key, &record);
             self.bytes = self.bytes + size(&record) - latest.map_or(0, |one| size(one));
             if self.bytes > self.max_bytes {
                 return Err(TableError::Full { topic: self.topic.clone(), max_bytes: self.max_bytes });
@@ -143,11 +149,6 @@ pub(super) fn differences(old: &Records, new: &Records) -> Vec<TableChange> {
         previous: old.get(key).cloned(),
     };
     deleted.chain(written).map(change).collect()
-}
-
-/// Orders records of different partitions, whose offsets say nothing.
-fn rank(record: &ConsumerRecord) -> (Timestamp, PartitionId) {
-    (record.timestamp, record.partition)
 }
 
 fn size(record: &ConsumerRecord) -> usize {

@@ -42,6 +42,12 @@ pub enum TableError {
         /// Its offset.
         offset: Offset,
     },
+    /// A key has moved between partitions, and the table cannot tell its latest record.
+    #[error("{message}")]
+    UnknownOrder {
+        /// One such record, with the cause and the remedy.
+        message: String,
+    },
     /// Several loads in a row may have missed tombstones.
     #[error("loading {topic} takes longer than its delete.retention.ms; raise that setting")]
     SlowLoad {
@@ -75,7 +81,9 @@ impl TableError {
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             TableError::RecordsLost { .. } => Some(ErrorCode::StorageError),
-            TableError::OlderTimestamp { .. } => Some(ErrorCode::InvalidRecord),
+            TableError::OlderTimestamp { .. } | TableError::UnknownOrder { .. } => {
+                Some(ErrorCode::InvalidRecord)
+            }
             TableError::SlowLoad { .. } => Some(ErrorCode::InvalidConfig),
             TableError::Read(error) => error.code(),
             TableError::Full { .. }

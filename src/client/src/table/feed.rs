@@ -2,6 +2,7 @@
 
 use super::bounds::{Bounds, look_up};
 use super::copy::{Records, TableCopy, differences};
+use super::order::Order;
 use super::progress::{Offsets, Outdated, Progress, has_reached};
 use super::{TableChange, TableConfig, TableError};
 use crate::consumer::Decoding;
@@ -20,8 +21,8 @@ use tokio::time::{Instant, MissedTickBehavior};
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval between two checks of the reader's health, and between two attempts of a lookup.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// The most loads in a row that may take longer than the tombstones live.
-const MAX_SLOW_LOADS: u32 = 3;
+/// The most loads in a row that may miss tombstones, or leave keys undecided.
+const MAX_FAILED_LOADS: u32 = 3;
 
 /// The state that the application sees.
 #[derive(Default)]
@@ -62,7 +63,7 @@ pub(super) struct Feed {
     topic: TopicName,
     config: TableConfig,
     status: watch::Sender<Status>,
-    slow_loads: u32,
+    failed_loads: u32,
 }
 
 impl Feed {
@@ -72,7 +73,7 @@ impl Feed {
         config: TableConfig,
         status: watch::Sender<Status>,
     ) -> Feed {
-        Feed { client, topic, config, status, slow_loads: 0 }
+        Feed { client, topic, config, status, failed_loads: 0 }
     }
 
     pub(super) async fn run(mut self, first: Bounds) {
@@ -90,9 +91,13 @@ impl Feed {
                 Err(Interruption::Outdated(reason)) => reason,
                 Err(Interruption::Failed(failure)) => return Err(failure),
             };
-            self.slow_loads += u32::from(reason == Outdated::MissedTombstones);
-            if self.slow_loads > MAX_SLOW_LOADS {
-                return Err(TableError::SlowLoad { topic: self.topic.clone() });
+            self.failed_loads +=
+                u32::from(matches!(reason, Outdated::MissedTombstones | Outdated::UnknownOrder(_)));
+            if self.failed_loads > MAX_FAILED_LOADS {
+                return Err(match reason {
+                    Outdated::UnknownOrder(message) => TableError::UnknownOrder { message },
+                    _ => TableError::SlowLoad { topic: self.topic.clone() },
+                });
             }
             tracing::warn!(topic = %self.topic, %reason, "a table loads again");
             self.status.send_modify(|status| {
@@ -126,12 +131,16 @@ impl Feed {
         // The cache may still have a deleted topic.
         self.client.cache().forget_topic(self.topic.as_str());
         let mut pass = Pass {
-            copy: TableCopy::new(self.topic.clone(), self.config.max_bytes),
+            copy: TableCopy::new(self.topic.clone(), self.config.max_bytes, Order::new(&first)),
             progress: Progress::new(&first),
             reader: self.client.reader(ReaderConfig::default()).await.map_err(TableError::from)?,
             is_served: false,
             lookup: None,
         };
+        for (partition, start) in &first.starts {
+            let at = TopicPartition::new(self.topic.clone(), *partition);
+            pass.reader.read_from(&at, Some(first.topic_id), *start, LeaderEpoch::NONE);
+        }
         self.take_bounds(&mut pass, first, &Offsets::new()).await?;
         let mut checks = tokio::time::interval(CHECK_INTERVAL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -188,13 +197,8 @@ impl Feed {
 
     async fn take_bounds(&self, pass: &mut Pass, bounds: Bounds, read: &Offsets) -> Result<(), Interruption> {
         let has_deletions = !has_reached(&pass.progress.bounds.starts, &bounds.starts);
-        let known = pass.progress.offsets.len();
         pass.progress.note_bounds(bounds, read)?;
-        let Bounds { topic_id, starts, .. } = &pass.progress.bounds;
-        for (partition, start) in starts.iter().skip(known) {
-            let at = TopicPartition::new(self.topic.clone(), *partition);
-            pass.reader.read_from(&at, Some(*topic_id), *start, LeaderEpoch::NONE);
-        }
+        let starts = &pass.progress.bounds.starts;
         let gone = if has_deletions { pass.copy.drop_before(starts) } else { Vec::new() };
         if pass.is_served {
             self.call(gone).await?;
@@ -234,19 +238,22 @@ impl Feed {
             .apply(records, (pass.is_served && self.config.on_change.is_some()).then_some(&mut changes))?;
         if pass.is_served {
             self.call(changes).await?;
+            pass.copy.order.check()?;
             self.status.send_modify(|status| status.visible.extend([(partition, next)]));
         }
         Ok(())
     }
 
     /// Serves a copy that has become complete.
-    async fn end_round(&mut self, pass: &mut Pass) -> Result<(), TableError> {
+    async fn end_round(&mut self, pass: &mut Pass) -> Result<(), Interruption> {
         if pass.progress.round.is_none() || pass.reader.last_failure().is_some() {
             return Ok(());
         }
         let Some(caught_up_at) = pass.progress.end_round() else { return Ok(()) };
         pass.copy.end_round();
         if !std::mem::replace(&mut pass.is_served, true) {
+            pass.copy.order.note_loaded(&pass.copy.records.read(), &pass.progress.bounds.starts);
+            pass.copy.order.check()?;
             let mut old = Arc::clone(&pass.copy.records);
             self.status.send_modify(|status| std::mem::swap(&mut status.records, &mut old));
             if self.config.on_change.is_some() {
@@ -254,7 +261,7 @@ impl Feed {
                 self.call(changes).await?;
             }
         }
-        self.slow_loads = 0;
+        self.failed_loads = 0;
         self.status.send_modify(|status| {
             status.topic_id = Some(pass.progress.bounds.topic_id);
             status.visible.clone_from(&pass.progress.offsets);

@@ -4,6 +4,7 @@ mod bounds;
 mod copy;
 mod error;
 mod feed;
+mod order;
 mod progress;
 
 pub use copy::TableChange;

@@ -9,7 +9,7 @@ use thalweg_types::{Offset, PartitionId};
 pub(super) type Offsets = BTreeMap<PartitionId, Offset>;
 
 /// Why the records that were read may differ from the topic.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Outdated {
     #[error("the topic was deleted and created again")]
     Recreated,
@@ -17,6 +17,10 @@ pub(super) enum Outdated {
     Truncated,
     #[error("it was behind for longer than delete.retention.ms, and may have missed tombstones")]
     MissedTombstones,
+    #[error("the topic has more partitions")]
+    Grown,
+    #[error("{0}")]
+    UnknownOrder(String),
 }
 
 /// Whether each of these partitions is read up to its end.
@@ -42,7 +46,7 @@ impl Progress {
     pub(super) fn new(first: &Bounds) -> Progress {
         Progress {
             bounds: first.clone(),
-            offsets: Offsets::new(),
+            offsets: first.starts.clone(),
             round: None,
             begun: BTreeSet::new(),
             complete_at: first.at,
@@ -56,11 +60,11 @@ impl Progress {
         if bounds.topic_id != self.bounds.topic_id {
             return Err(Outdated::Recreated);
         }
+        if bounds.counts != self.bounds.counts {
+            return Err(Outdated::Grown);
+        }
         if !has_reached(&bounds.ends, read) {
             return Err(Outdated::Truncated);
-        }
-        for (partition, start) in &bounds.starts {
-            self.offsets.entry(*partition).or_insert(*start);
         }
         // A new leader may lack records that only the previous one had.
         for (partition, end) in &mut self.round.get_or_insert_with(|| bounds.clone()).ends {
