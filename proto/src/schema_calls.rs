@@ -18,18 +18,17 @@ impl v1::Record {
     }
 }
 
-impl v1::ProduceRequest {
-    /// Whether the broker gives its keys or values the id of a schema.
-    pub fn has_encoding(&self) -> bool {
-        self.key_encoding.is_some() || self.value_encoding.is_some()
+impl v1::DecodeRecordsRequest {
+    /// Whether the keys or the values get the form of a reader's schema.
+    pub fn has_reader_schema(&self) -> bool {
+        !self.key_reader_schema.is_empty() || !self.value_reader_schema.is_empty()
     }
 }
 
-impl v1::EncodeValuesRequest {
-    /// Whether keys could move to other partitions without the writer's choice, if they get this version of the subject.
-    /// The registry guards the subjects `TOPIC-key` itself.
-    pub fn may_move_keys(&self, used_version: i32) -> bool {
-        self.version.is_none_or(|version| version < 0) && used_version > 1 && !self.subject.ends_with("-key")
+impl v1::ProduceRequest {
+    /// Whether the broker gives its keys or values the id of a schema.
+    pub fn has_encoding(&self) -> bool {
+        self.records_to_encode.is_some()
     }
 }
 
@@ -80,7 +79,7 @@ pub async fn decode_records<E, F: Future<Output = Result<v1::DecodeRecordsRespon
             continue;
         }
         let records = page(rest, Message::encoded_len);
-        let answer = call(v1::DecodeRecordsRequest { records, iso_times: false }).await?;
+        let answer = call(v1::DecodeRecordsRequest { records, ..Default::default() }).await?;
         decoded.extend(answer.records);
     }
     Ok(decoded)
@@ -93,14 +92,28 @@ pub async fn decode_with_times<
 >(
     records: &[v1::Record],
     iso_times: bool,
+    call: impl FnMut(v1::DecodeRecordsRequest) -> F,
+) -> Result<Vec<v1::DecodedRecord>, E> {
+    decode_with(records, v1::DecodeRecordsRequest { iso_times, ..Default::default() }, call).await
+}
+
+/// Like [`decode_records`], with the options of a request that has no records. Fails if a broker ignores them.
+pub async fn decode_with<E: From<ApiError>, F: Future<Output = Result<v1::DecodeRecordsResponse, E>>>(
+    records: &[v1::Record],
+    options: v1::DecodeRecordsRequest,
     mut call: impl FnMut(v1::DecodeRecordsRequest) -> F,
 ) -> Result<Vec<v1::DecodedRecord>, E> {
+    let iso_times = options.iso_times;
+    let has_reader_schema = options.has_reader_schema();
     let checked_call = |request: v1::DecodeRecordsRequest| {
-        let calling = call(v1::DecodeRecordsRequest { iso_times, ..request });
+        let calling = call(v1::DecodeRecordsRequest { records: request.records, ..options.clone() });
         async move {
             let answer = calling.await?;
             if iso_times && !answer.iso_times {
                 return Err(E::from(too_old("show times as ISO 8601 text")));
+            }
+            if has_reader_schema && !answer.used_reader_schemas {
+                return Err(E::from(too_old("use a reader's schema")));
             }
             Ok(answer)
         }
@@ -156,19 +169,12 @@ pub struct TextEncoder {
     template: v1::EncodeValuesRequest,
     /// Whether the user has named a version. Decoded texts then get it instead of their own.
     converts: bool,
-    /// Whether the texts are keys.
-    has_keys: bool,
 }
 
 impl TextEncoder {
     /// An encoder for the subject, the version and the message that a user has named.
     pub fn new(template: v1::EncodeValuesRequest) -> TextEncoder {
-        TextEncoder { converts: template.version.is_some(), has_keys: false, template }
-    }
-
-    /// Like [`Self::new`], for keys. It refuses a version that moves keys without the user's choice.
-    pub fn for_keys(template: v1::EncodeValuesRequest) -> TextEncoder {
-        TextEncoder { has_keys: true, ..TextEncoder::new(template) }
+        TextEncoder { converts: template.version.is_some(), template }
     }
 
     /// The subject.
@@ -192,25 +198,11 @@ impl TextEncoder {
                 return Err((values.len(), too_old("keep the schemas of decoded records").into()));
             }
             if answer.version != 0 {
-                self.keep_version(answer.version).map_err(|error| (values.len(), error.into()))?;
+                self.template.version = Some(answer.version);
             }
             values.extend(answer.values);
         }
         Ok(values)
-    }
-
-    /// Makes later texts get this version.
-    fn keep_version(&mut self, version: i32) -> Result<(), ApiError> {
-        if self.has_keys && self.template.may_move_keys(version) {
-            let subject = &self.template.subject;
-            let why = format!(
-                "subject {subject:?} has had several versions, and each puts a key into another partition; name that \
-                 of the topic's keys with --key-schema-version, or over HTTP with key_schema_version"
-            );
-            return Err(ApiError::invalid("version", why));
-        }
-        self.template.version = Some(version);
-        Ok(())
     }
 
     /// The request for the first of these texts.

@@ -2,6 +2,7 @@
 //! events. The SDK's consumer has no handlers, so this program retries its failed records itself.
 
 mod administration;
+mod avro;
 mod tables;
 
 use base64::Engine;
@@ -100,6 +101,7 @@ async fn run(mut job: Value) -> Result<(), Failure> {
         "read" => driver.read().await,
         "resume" => driver.resume().await,
         "table" => driver.table().await,
+        "avro" => driver.avro().await,
         "topics" => driver.topics().await,
         "testing" => {
             handle(&make_record("made")).await;

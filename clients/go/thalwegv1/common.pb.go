@@ -639,7 +639,7 @@ const (
 	// As they are stored: the schema's id, and then the payload.
 	DataForm_DATA_FORM_UNSPECIFIED DataForm = 0
 	// Only the payload: the bytes that the library of Protobuf or Avro writes and parses, or the text for a JSON Schema.
-	// Parse Avro with the schema that the record names, because another version can read the bytes as other values.
+	// To read Avro in this form, give your schema in the Decoding.
 	DataForm_DATA_FORM_PAYLOAD DataForm = 1
 	// JSON in UTF-8, whatever the format of the schema is.
 	DataForm_DATA_FORM_JSON DataForm = 2
@@ -1303,7 +1303,8 @@ type Encoding struct {
 	Form DataForm `protobuf:"varint,1,opt,name=form,proto3,enum=thalweg.v1.DataForm" json:"form,omitempty"`
 	// The subject of the schema. Empty: the topic's name with `-key` or `-value`.
 	Subject string `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
-	// The version's number. Absent: the latest one. Avro payloads need the version with which they were written.
+	// The version's number. Absent: the latest one. Avro payloads need the version with which they were written. A write
+	// with `producer`, `write_id` or message ids needs it too, because a new version could refuse its retry.
 	Version *int32 `protobuf:"varint,3,opt,name=version,proto3,oneof" json:"version,omitempty"`
 	// For Protobuf: the name of the message, with or without its package. Payloads need it if the file has several
 	// messages. Empty: the message that the subject names, or else the first one of the file.
@@ -1371,7 +1372,9 @@ func (x *Encoding) GetMessage() string {
 }
 
 // The form in which a read returns keys and values that name a schema. Needs plain records, and the right to read the
-// schemas. With JSON, the default sizes of responses are 256 KiB of stored records, because JSON is larger.
+// schemas. JSON is larger than the stored form, so with it Fetch, Poll, Receive and Subscribe return 256 KiB of stored
+// records by default. Tail and Work split their messages at 2 MiB of decoded records.
+// Errors: INCOMPATIBLE_FEATURE_LEVEL (below level 20), INVALID_SCHEMA.
 type Decoding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The form of the keys. Default: as they are stored.
@@ -1379,7 +1382,15 @@ type Decoding struct {
 	// The form of the values. Default: as they are stored.
 	Value DataForm `protobuf:"varint,2,opt,name=value,proto3,enum=thalweg.v1.DataForm" json:"value,omitempty"`
 	// Whether JSON has dates, times and timestamps as ISO 8601 text.
-	IsoTimes      bool `protobuf:"varint,3,opt,name=iso_times,json=isoTimes,proto3" json:"iso_times,omitempty"`
+	IsoTimes bool `protobuf:"varint,3,opt,name=iso_times,json=isoTimes,proto3" json:"iso_times,omitempty"`
+	// The text of your own Avro schema for the keys, with all the types that it uses. Keys of every version get its form,
+	// with its defaults and aliases. A key that it cannot read, or would change, has a `problem`. It is not registered.
+	KeyReaderSchema string `protobuf:"bytes,4,opt,name=key_reader_schema,json=keyReaderSchema,proto3" json:"key_reader_schema,omitempty"`
+	// The same for the values.
+	ValueReaderSchema string `protobuf:"bytes,5,opt,name=value_reader_schema,json=valueReaderSchema,proto3" json:"value_reader_schema,omitempty"`
+	// Returns Avro payloads without a reader's schema, as they were written. Parse each with the schema that its record
+	// names. Default: they have a `problem`, because another version can read the bytes as other values.
+	AvroAsWritten bool `protobuf:"varint,6,opt,name=avro_as_written,json=avroAsWritten,proto3" json:"avro_as_written,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1435,15 +1446,38 @@ func (x *Decoding) GetIsoTimes() bool {
 	return false
 }
 
+func (x *Decoding) GetKeyReaderSchema() string {
+	if x != nil {
+		return x.KeyReaderSchema
+	}
+	return ""
+}
+
+func (x *Decoding) GetValueReaderSchema() string {
+	if x != nil {
+		return x.ValueReaderSchema
+	}
+	return ""
+}
+
+func (x *Decoding) GetAvroAsWritten() bool {
+	if x != nil {
+		return x.AvroAsWritten
+	}
+	return false
+}
+
 // The schema of a key or a value that a read has decoded.
 type DataSchema struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The schema's id, for SchemaService.GetSchema. 0: it is not known.
+	// The id of the writer's schema, for SchemaService.GetSchema. 0: it is not known.
 	Id int32 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// For Protobuf: the full name of the message.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// Why the data does not decode. It is then returned as it is stored.
-	Problem       string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	Problem string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	// The form that the data has. Check it before you parse: it is not set if the data is returned as it is stored.
+	Form          DataForm `protobuf:"varint,4,opt,name=form,proto3,enum=thalweg.v1.DataForm" json:"form,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1497,6 +1531,13 @@ func (x *DataSchema) GetProblem() string {
 		return x.Problem
 	}
 	return ""
+}
+
+func (x *DataSchema) GetForm() DataForm {
+	if x != nil {
+		return x.Form
+	}
+	return DataForm_DATA_FORM_UNSPECIFIED
 }
 
 // Plain records, in order.
@@ -1612,16 +1653,20 @@ const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\aversion\x18\x03 \x01(\x05H\x00R\aversion\x88\x01\x01\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessageB\n" +
 	"\n" +
-	"\b_version\"{\n" +
+	"\b_version\"\xff\x01\n" +
 	"\bDecoding\x12&\n" +
 	"\x03key\x18\x01 \x01(\x0e2\x14.thalweg.v1.DataFormR\x03key\x12*\n" +
 	"\x05value\x18\x02 \x01(\x0e2\x14.thalweg.v1.DataFormR\x05value\x12\x1b\n" +
-	"\tiso_times\x18\x03 \x01(\bR\bisoTimes\"P\n" +
+	"\tiso_times\x18\x03 \x01(\bR\bisoTimes\x12*\n" +
+	"\x11key_reader_schema\x18\x04 \x01(\tR\x0fkeyReaderSchema\x12.\n" +
+	"\x13value_reader_schema\x18\x05 \x01(\tR\x11valueReaderSchema\x12&\n" +
+	"\x0favro_as_written\x18\x06 \x01(\bR\ravroAsWritten\"z\n" +
 	"\n" +
 	"DataSchema\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x05R\x02id\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x18\n" +
-	"\aproblem\x18\x03 \x01(\tR\aproblem\"9\n" +
+	"\aproblem\x18\x03 \x01(\tR\aproblem\x12(\n" +
+	"\x04form\x18\x04 \x01(\x0e2\x14.thalweg.v1.DataFormR\x04form\"9\n" +
 	"\tRecordSet\x12,\n" +
 	"\arecords\x18\x01 \x03(\v2\x12.thalweg.v1.RecordR\arecords*\xad\x14\n" +
 	"\tErrorCode\x12\x1a\n" +
@@ -1775,12 +1820,13 @@ var file_thalweg_v1_common_proto_depIdxs = []int32{
 	5,  // 10: thalweg.v1.Encoding.form:type_name -> thalweg.v1.DataForm
 	5,  // 11: thalweg.v1.Decoding.key:type_name -> thalweg.v1.DataForm
 	5,  // 12: thalweg.v1.Decoding.value:type_name -> thalweg.v1.DataForm
-	13, // 13: thalweg.v1.RecordSet.records:type_name -> thalweg.v1.Record
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	5,  // 13: thalweg.v1.DataSchema.form:type_name -> thalweg.v1.DataForm
+	13, // 14: thalweg.v1.RecordSet.records:type_name -> thalweg.v1.Record
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_common_proto_init() }

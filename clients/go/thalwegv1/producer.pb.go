@@ -134,14 +134,12 @@ type ProduceRequest struct {
 	// Allows the broker to leave `positions` of the answer empty if they follow from its only result: the record with
 	// the index i then has the offset base_offset + i. This saves time on both sides. Use `positions` if there are any.
 	PositionsOptional bool `protobuf:"varint,16,opt,name=positions_optional,json=positionsOptional,proto3" json:"positions_optional,omitempty"`
-	// The schema and the form of the keys. Needs plain records. Absent: they are stored as they are sent. If a key does
-	// not fit, nothing is written, and a ProduceStream ends.
+	// Instead of `records`: plain records whose keys or values the broker checks against a schema, and stores with its id.
+	// If one does not fit, nothing is written, and a ProduceStream ends.
 	// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_RECORD.
-	KeyEncoding *Encoding `protobuf:"bytes,17,opt,name=key_encoding,json=keyEncoding,proto3" json:"key_encoding,omitempty"`
-	// The same for the values.
-	ValueEncoding *Encoding `protobuf:"bytes,18,opt,name=value_encoding,json=valueEncoding,proto3" json:"value_encoding,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	RecordsToEncode *RecordsToEncode `protobuf:"bytes,17,opt,name=records_to_encode,json=recordsToEncode,proto3" json:"records_to_encode,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ProduceRequest) Reset() {
@@ -290,16 +288,9 @@ func (x *ProduceRequest) GetPositionsOptional() bool {
 	return false
 }
 
-func (x *ProduceRequest) GetKeyEncoding() *Encoding {
+func (x *ProduceRequest) GetRecordsToEncode() *RecordsToEncode {
 	if x != nil {
-		return x.KeyEncoding
-	}
-	return nil
-}
-
-func (x *ProduceRequest) GetValueEncoding() *Encoding {
-	if x != nil {
-		return x.ValueEncoding
+		return x.RecordsToEncode
 	}
 	return nil
 }
@@ -322,6 +313,70 @@ type ProduceRequest_RecordBatch struct {
 func (*ProduceRequest_Records) isProduceRequest_Payload() {}
 
 func (*ProduceRequest_RecordBatch) isProduceRequest_Payload() {}
+
+// Plain records, with the schemas of their keys and values.
+type RecordsToEncode struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The records, in order.
+	Records []*Record `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	// The schema and the form of the keys. Equal keys get equal bytes. Absent: they are stored as they are sent.
+	KeyEncoding *Encoding `protobuf:"bytes,2,opt,name=key_encoding,json=keyEncoding,proto3" json:"key_encoding,omitempty"`
+	// The schema and the form of the values. Absent: they are stored as they are sent.
+	ValueEncoding *Encoding `protobuf:"bytes,3,opt,name=value_encoding,json=valueEncoding,proto3" json:"value_encoding,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordsToEncode) Reset() {
+	*x = RecordsToEncode{}
+	mi := &file_thalweg_v1_producer_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordsToEncode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordsToEncode) ProtoMessage() {}
+
+func (x *RecordsToEncode) ProtoReflect() protoreflect.Message {
+	mi := &file_thalweg_v1_producer_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordsToEncode.ProtoReflect.Descriptor instead.
+func (*RecordsToEncode) Descriptor() ([]byte, []int) {
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *RecordsToEncode) GetRecords() []*Record {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *RecordsToEncode) GetKeyEncoding() *Encoding {
+	if x != nil {
+		return x.KeyEncoding
+	}
+	return nil
+}
+
+func (x *RecordsToEncode) GetValueEncoding() *Encoding {
+	if x != nil {
+		return x.ValueEncoding
+	}
+	return nil
+}
 
 // When records are due. Without `due`, each record has its own values in the headers `thalweg-delay` (milliseconds, or
 // a number with a unit such as `10m`) or `thalweg-deliver-at` (milliseconds since the Unix epoch), and perhaps
@@ -348,7 +403,7 @@ type Delay struct {
 
 func (x *Delay) Reset() {
 	*x = Delay{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[1]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -360,7 +415,7 @@ func (x *Delay) String() string {
 func (*Delay) ProtoMessage() {}
 
 func (x *Delay) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[1]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -373,7 +428,7 @@ func (x *Delay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delay.ProtoReflect.Descriptor instead.
 func (*Delay) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{1}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Delay) GetDue() isDelay_Due {
@@ -452,7 +507,7 @@ type ProducerSequence struct {
 
 func (x *ProducerSequence) Reset() {
 	*x = ProducerSequence{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[2]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -464,7 +519,7 @@ func (x *ProducerSequence) String() string {
 func (*ProducerSequence) ProtoMessage() {}
 
 func (x *ProducerSequence) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[2]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -477,7 +532,7 @@ func (x *ProducerSequence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProducerSequence.ProtoReflect.Descriptor instead.
 func (*ProducerSequence) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{2}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ProducerSequence) GetProducerId() int64 {
@@ -518,7 +573,7 @@ type ProduceResponse struct {
 
 func (x *ProduceResponse) Reset() {
 	*x = ProduceResponse{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[3]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -530,7 +585,7 @@ func (x *ProduceResponse) String() string {
 func (*ProduceResponse) ProtoMessage() {}
 
 func (x *ProduceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[3]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -543,7 +598,7 @@ func (x *ProduceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceResponse.ProtoReflect.Descriptor instead.
 func (*ProduceResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{3}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ProduceResponse) GetResults() []*ProduceResult {
@@ -601,7 +656,7 @@ type ProduceResult struct {
 
 func (x *ProduceResult) Reset() {
 	*x = ProduceResult{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[4]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -613,7 +668,7 @@ func (x *ProduceResult) String() string {
 func (*ProduceResult) ProtoMessage() {}
 
 func (x *ProduceResult) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[4]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -626,7 +681,7 @@ func (x *ProduceResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceResult.ProtoReflect.Descriptor instead.
 func (*ProduceResult) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{4}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ProduceResult) GetPartition() int32 {
@@ -712,7 +767,7 @@ type Repeat struct {
 
 func (x *Repeat) Reset() {
 	*x = Repeat{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[5]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -724,7 +779,7 @@ func (x *Repeat) String() string {
 func (*Repeat) ProtoMessage() {}
 
 func (x *Repeat) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[5]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -737,7 +792,7 @@ func (x *Repeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repeat.ProtoReflect.Descriptor instead.
 func (*Repeat) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{5}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Repeat) GetIndex() uint32 {
@@ -769,7 +824,7 @@ type Durability struct {
 
 func (x *Durability) Reset() {
 	*x = Durability{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[6]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -781,7 +836,7 @@ func (x *Durability) String() string {
 func (*Durability) ProtoMessage() {}
 
 func (x *Durability) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[6]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -794,7 +849,7 @@ func (x *Durability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Durability.ProtoReflect.Descriptor instead.
 func (*Durability) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{6}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Durability) GetReplicas() int32 {
@@ -833,7 +888,7 @@ type RecordPosition struct {
 
 func (x *RecordPosition) Reset() {
 	*x = RecordPosition{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[7]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -845,7 +900,7 @@ func (x *RecordPosition) String() string {
 func (*RecordPosition) ProtoMessage() {}
 
 func (x *RecordPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[7]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -858,7 +913,7 @@ func (x *RecordPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordPosition.ProtoReflect.Descriptor instead.
 func (*RecordPosition) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{7}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RecordPosition) GetPartition() int32 {
@@ -905,7 +960,7 @@ type ProduceStreamRequest struct {
 
 func (x *ProduceStreamRequest) Reset() {
 	*x = ProduceStreamRequest{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[8]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -917,7 +972,7 @@ func (x *ProduceStreamRequest) String() string {
 func (*ProduceStreamRequest) ProtoMessage() {}
 
 func (x *ProduceStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[8]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -930,7 +985,7 @@ func (x *ProduceStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamRequest.ProtoReflect.Descriptor instead.
 func (*ProduceStreamRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{8}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ProduceStreamRequest) GetCorrelationId() uint64 {
@@ -983,7 +1038,7 @@ type ProduceStreamCommit struct {
 
 func (x *ProduceStreamCommit) Reset() {
 	*x = ProduceStreamCommit{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[9]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -995,7 +1050,7 @@ func (x *ProduceStreamCommit) String() string {
 func (*ProduceStreamCommit) ProtoMessage() {}
 
 func (x *ProduceStreamCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[9]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1008,7 +1063,7 @@ func (x *ProduceStreamCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamCommit.ProtoReflect.Descriptor instead.
 func (*ProduceStreamCommit) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{9}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ProduceStreamCommit) GetTransactionalId() string {
@@ -1055,7 +1110,7 @@ type ProduceStreamResponse struct {
 
 func (x *ProduceStreamResponse) Reset() {
 	*x = ProduceStreamResponse{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[10]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1067,7 +1122,7 @@ func (x *ProduceStreamResponse) String() string {
 func (*ProduceStreamResponse) ProtoMessage() {}
 
 func (x *ProduceStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[10]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1080,7 +1135,7 @@ func (x *ProduceStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamResponse.ProtoReflect.Descriptor instead.
 func (*ProduceStreamResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{10}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ProduceStreamResponse) GetEvent() isProduceStreamResponse_Event {
@@ -1149,7 +1204,7 @@ type ProduceStreamOpened struct {
 
 func (x *ProduceStreamOpened) Reset() {
 	*x = ProduceStreamOpened{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[11]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1161,7 +1216,7 @@ func (x *ProduceStreamOpened) String() string {
 func (*ProduceStreamOpened) ProtoMessage() {}
 
 func (x *ProduceStreamOpened) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[11]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1174,7 +1229,7 @@ func (x *ProduceStreamOpened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamOpened.ProtoReflect.Descriptor instead.
 func (*ProduceStreamOpened) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{11}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ProduceStreamOpened) GetMaxInFlightBytes() uint64 {
@@ -1241,7 +1296,7 @@ type ProduceStreamAck struct {
 
 func (x *ProduceStreamAck) Reset() {
 	*x = ProduceStreamAck{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[12]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1253,7 +1308,7 @@ func (x *ProduceStreamAck) String() string {
 func (*ProduceStreamAck) ProtoMessage() {}
 
 func (x *ProduceStreamAck) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[12]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1266,7 +1321,7 @@ func (x *ProduceStreamAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProduceStreamAck.ProtoReflect.Descriptor instead.
 func (*ProduceStreamAck) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{12}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ProduceStreamAck) GetCorrelationId() uint64 {
@@ -1355,7 +1410,7 @@ type InitProducerRequest struct {
 
 func (x *InitProducerRequest) Reset() {
 	*x = InitProducerRequest{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[13]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1367,7 +1422,7 @@ func (x *InitProducerRequest) String() string {
 func (*InitProducerRequest) ProtoMessage() {}
 
 func (x *InitProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[13]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1380,7 +1435,7 @@ func (x *InitProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitProducerRequest.ProtoReflect.Descriptor instead.
 func (*InitProducerRequest) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{13}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *InitProducerRequest) GetProducerId() int64 {
@@ -1424,7 +1479,7 @@ type InitProducerResponse struct {
 
 func (x *InitProducerResponse) Reset() {
 	*x = InitProducerResponse{}
-	mi := &file_thalweg_v1_producer_proto_msgTypes[14]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1436,7 +1491,7 @@ func (x *InitProducerResponse) String() string {
 func (*InitProducerResponse) ProtoMessage() {}
 
 func (x *InitProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_thalweg_v1_producer_proto_msgTypes[14]
+	mi := &file_thalweg_v1_producer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1449,7 +1504,7 @@ func (x *InitProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitProducerResponse.ProtoReflect.Descriptor instead.
 func (*InitProducerResponse) Descriptor() ([]byte, []int) {
-	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{14}
+	return file_thalweg_v1_producer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *InitProducerResponse) GetProducerId() int64 {
@@ -1471,7 +1526,7 @@ var File_thalweg_v1_producer_proto protoreflect.FileDescriptor
 const file_thalweg_v1_producer_proto_rawDesc = "" +
 	"\n" +
 	"\x19thalweg/v1/producer.proto\x12\n" +
-	"thalweg.v1\x1a\x17thalweg/v1/common.proto\x1a\x16thalweg/v1/trace.proto\"\xad\x06\n" +
+	"thalweg.v1\x1a\x17thalweg/v1/common.proto\x1a\x16thalweg/v1/trace.proto\"\x80\x06\n" +
 	"\x0eProduceRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\tpartition\x18\x02 \x01(\x05H\x01R\tpartition\x88\x01\x01\x121\n" +
@@ -1489,13 +1544,16 @@ const file_thalweg_v1_producer_proto_rawDesc = "" +
 	"\x05delay\x18\f \x01(\v2\x11.thalweg.v1.DelayR\x05delay\x12,\n" +
 	"\x0fexpected_offset\x18\r \x01(\x03H\x02R\x0eexpectedOffset\x88\x01\x01\x12\x19\n" +
 	"\bwrite_id\x18\x0e \x01(\tR\awriteId\x12-\n" +
-	"\x12positions_optional\x18\x10 \x01(\bR\x11positionsOptional\x127\n" +
-	"\fkey_encoding\x18\x11 \x01(\v2\x14.thalweg.v1.EncodingR\vkeyEncoding\x12;\n" +
-	"\x0evalue_encoding\x18\x12 \x01(\v2\x14.thalweg.v1.EncodingR\rvalueEncodingB\t\n" +
+	"\x12positions_optional\x18\x10 \x01(\bR\x11positionsOptional\x12G\n" +
+	"\x11records_to_encode\x18\x11 \x01(\v2\x1b.thalweg.v1.RecordsToEncodeR\x0frecordsToEncodeB\t\n" +
 	"\apayloadB\f\n" +
 	"\n" +
 	"_partitionB\x12\n" +
-	"\x10_expected_offsetJ\x04\b\x0f\x10\x10R\x11fail_on_any_error\"l\n" +
+	"\x10_expected_offsetJ\x04\b\x0f\x10\x10R\x11fail_on_any_error\"\xb5\x01\n" +
+	"\x0fRecordsToEncode\x12,\n" +
+	"\arecords\x18\x01 \x03(\v2\x12.thalweg.v1.RecordR\arecords\x127\n" +
+	"\fkey_encoding\x18\x02 \x01(\v2\x14.thalweg.v1.EncodingR\vkeyEncoding\x12;\n" +
+	"\x0evalue_encoding\x18\x03 \x01(\v2\x14.thalweg.v1.EncodingR\rvalueEncoding\"l\n" +
 	"\x05Delay\x12\x1b\n" +
 	"\bafter_ms\x18\x01 \x01(\x04H\x00R\aafterMs\x12\x15\n" +
 	"\x05at_ms\x18\x02 \x01(\x03H\x00R\x04atMs\x12\x0e\n" +
@@ -1605,65 +1663,69 @@ func file_thalweg_v1_producer_proto_rawDescGZIP() []byte {
 }
 
 var file_thalweg_v1_producer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_thalweg_v1_producer_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_thalweg_v1_producer_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_thalweg_v1_producer_proto_goTypes = []any{
 	(Acks)(0),                     // 0: thalweg.v1.Acks
 	(*ProduceRequest)(nil),        // 1: thalweg.v1.ProduceRequest
-	(*Delay)(nil),                 // 2: thalweg.v1.Delay
-	(*ProducerSequence)(nil),      // 3: thalweg.v1.ProducerSequence
-	(*ProduceResponse)(nil),       // 4: thalweg.v1.ProduceResponse
-	(*ProduceResult)(nil),         // 5: thalweg.v1.ProduceResult
-	(*Repeat)(nil),                // 6: thalweg.v1.Repeat
-	(*Durability)(nil),            // 7: thalweg.v1.Durability
-	(*RecordPosition)(nil),        // 8: thalweg.v1.RecordPosition
-	(*ProduceStreamRequest)(nil),  // 9: thalweg.v1.ProduceStreamRequest
-	(*ProduceStreamCommit)(nil),   // 10: thalweg.v1.ProduceStreamCommit
-	(*ProduceStreamResponse)(nil), // 11: thalweg.v1.ProduceStreamResponse
-	(*ProduceStreamOpened)(nil),   // 12: thalweg.v1.ProduceStreamOpened
-	(*ProduceStreamAck)(nil),      // 13: thalweg.v1.ProduceStreamAck
-	(*InitProducerRequest)(nil),   // 14: thalweg.v1.InitProducerRequest
-	(*InitProducerResponse)(nil),  // 15: thalweg.v1.InitProducerResponse
-	(*RecordSet)(nil),             // 16: thalweg.v1.RecordSet
-	(Compression)(0),              // 17: thalweg.v1.Compression
-	(Routing)(0),                  // 18: thalweg.v1.Routing
-	(*Encoding)(nil),              // 19: thalweg.v1.Encoding
-	(*Error)(nil),                 // 20: thalweg.v1.Error
-	(*TraceContext)(nil),          // 21: thalweg.v1.TraceContext
+	(*RecordsToEncode)(nil),       // 2: thalweg.v1.RecordsToEncode
+	(*Delay)(nil),                 // 3: thalweg.v1.Delay
+	(*ProducerSequence)(nil),      // 4: thalweg.v1.ProducerSequence
+	(*ProduceResponse)(nil),       // 5: thalweg.v1.ProduceResponse
+	(*ProduceResult)(nil),         // 6: thalweg.v1.ProduceResult
+	(*Repeat)(nil),                // 7: thalweg.v1.Repeat
+	(*Durability)(nil),            // 8: thalweg.v1.Durability
+	(*RecordPosition)(nil),        // 9: thalweg.v1.RecordPosition
+	(*ProduceStreamRequest)(nil),  // 10: thalweg.v1.ProduceStreamRequest
+	(*ProduceStreamCommit)(nil),   // 11: thalweg.v1.ProduceStreamCommit
+	(*ProduceStreamResponse)(nil), // 12: thalweg.v1.ProduceStreamResponse
+	(*ProduceStreamOpened)(nil),   // 13: thalweg.v1.ProduceStreamOpened
+	(*ProduceStreamAck)(nil),      // 14: thalweg.v1.ProduceStreamAck
+	(*InitProducerRequest)(nil),   // 15: thalweg.v1.InitProducerRequest
+	(*InitProducerResponse)(nil),  // 16: thalweg.v1.InitProducerResponse
+	(*RecordSet)(nil),             // 17: thalweg.v1.RecordSet
+	(Compression)(0),              // 18: thalweg.v1.Compression
+	(Routing)(0),                  // 19: thalweg.v1.Routing
+	(*Record)(nil),                // 20: thalweg.v1.Record
+	(*Encoding)(nil),              // 21: thalweg.v1.Encoding
+	(*Error)(nil),                 // 22: thalweg.v1.Error
+	(*TraceContext)(nil),          // 23: thalweg.v1.TraceContext
 }
 var file_thalweg_v1_producer_proto_depIdxs = []int32{
-	16, // 0: thalweg.v1.ProduceRequest.records:type_name -> thalweg.v1.RecordSet
+	17, // 0: thalweg.v1.ProduceRequest.records:type_name -> thalweg.v1.RecordSet
 	0,  // 1: thalweg.v1.ProduceRequest.acks:type_name -> thalweg.v1.Acks
-	17, // 2: thalweg.v1.ProduceRequest.compression:type_name -> thalweg.v1.Compression
-	18, // 3: thalweg.v1.ProduceRequest.routing:type_name -> thalweg.v1.Routing
-	3,  // 4: thalweg.v1.ProduceRequest.producer:type_name -> thalweg.v1.ProducerSequence
-	2,  // 5: thalweg.v1.ProduceRequest.delay:type_name -> thalweg.v1.Delay
-	19, // 6: thalweg.v1.ProduceRequest.key_encoding:type_name -> thalweg.v1.Encoding
-	19, // 7: thalweg.v1.ProduceRequest.value_encoding:type_name -> thalweg.v1.Encoding
-	5,  // 8: thalweg.v1.ProduceResponse.results:type_name -> thalweg.v1.ProduceResult
-	8,  // 9: thalweg.v1.ProduceResponse.positions:type_name -> thalweg.v1.RecordPosition
-	7,  // 10: thalweg.v1.ProduceResult.durability:type_name -> thalweg.v1.Durability
-	20, // 11: thalweg.v1.ProduceResult.error:type_name -> thalweg.v1.Error
-	6,  // 12: thalweg.v1.ProduceResult.repeats:type_name -> thalweg.v1.Repeat
-	1,  // 13: thalweg.v1.ProduceStreamRequest.produce:type_name -> thalweg.v1.ProduceRequest
-	21, // 14: thalweg.v1.ProduceStreamRequest.trace_context:type_name -> thalweg.v1.TraceContext
-	10, // 15: thalweg.v1.ProduceStreamRequest.commit:type_name -> thalweg.v1.ProduceStreamCommit
-	12, // 16: thalweg.v1.ProduceStreamResponse.opened:type_name -> thalweg.v1.ProduceStreamOpened
-	13, // 17: thalweg.v1.ProduceStreamResponse.ack:type_name -> thalweg.v1.ProduceStreamAck
-	4,  // 18: thalweg.v1.ProduceStreamAck.response:type_name -> thalweg.v1.ProduceResponse
-	20, // 19: thalweg.v1.ProduceStreamAck.error:type_name -> thalweg.v1.Error
-	15, // 20: thalweg.v1.ProduceStreamAck.next_transaction:type_name -> thalweg.v1.InitProducerResponse
-	4,  // 21: thalweg.v1.ProduceStreamAck.partial_response:type_name -> thalweg.v1.ProduceResponse
-	1,  // 22: thalweg.v1.ProducerService.Produce:input_type -> thalweg.v1.ProduceRequest
-	9,  // 23: thalweg.v1.ProducerService.ProduceStream:input_type -> thalweg.v1.ProduceStreamRequest
-	14, // 24: thalweg.v1.ProducerService.InitProducer:input_type -> thalweg.v1.InitProducerRequest
-	4,  // 25: thalweg.v1.ProducerService.Produce:output_type -> thalweg.v1.ProduceResponse
-	11, // 26: thalweg.v1.ProducerService.ProduceStream:output_type -> thalweg.v1.ProduceStreamResponse
-	15, // 27: thalweg.v1.ProducerService.InitProducer:output_type -> thalweg.v1.InitProducerResponse
-	25, // [25:28] is the sub-list for method output_type
-	22, // [22:25] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	18, // 2: thalweg.v1.ProduceRequest.compression:type_name -> thalweg.v1.Compression
+	19, // 3: thalweg.v1.ProduceRequest.routing:type_name -> thalweg.v1.Routing
+	4,  // 4: thalweg.v1.ProduceRequest.producer:type_name -> thalweg.v1.ProducerSequence
+	3,  // 5: thalweg.v1.ProduceRequest.delay:type_name -> thalweg.v1.Delay
+	2,  // 6: thalweg.v1.ProduceRequest.records_to_encode:type_name -> thalweg.v1.RecordsToEncode
+	20, // 7: thalweg.v1.RecordsToEncode.records:type_name -> thalweg.v1.Record
+	21, // 8: thalweg.v1.RecordsToEncode.key_encoding:type_name -> thalweg.v1.Encoding
+	21, // 9: thalweg.v1.RecordsToEncode.value_encoding:type_name -> thalweg.v1.Encoding
+	6,  // 10: thalweg.v1.ProduceResponse.results:type_name -> thalweg.v1.ProduceResult
+	9,  // 11: thalweg.v1.ProduceResponse.positions:type_name -> thalweg.v1.RecordPosition
+	8,  // 12: thalweg.v1.ProduceResult.durability:type_name -> thalweg.v1.Durability
+	22, // 13: thalweg.v1.ProduceResult.error:type_name -> thalweg.v1.Error
+	7,  // 14: thalweg.v1.ProduceResult.repeats:type_name -> thalweg.v1.Repeat
+	1,  // 15: thalweg.v1.ProduceStreamRequest.produce:type_name -> thalweg.v1.ProduceRequest
+	23, // 16: thalweg.v1.ProduceStreamRequest.trace_context:type_name -> thalweg.v1.TraceContext
+	11, // 17: thalweg.v1.ProduceStreamRequest.commit:type_name -> thalweg.v1.ProduceStreamCommit
+	13, // 18: thalweg.v1.ProduceStreamResponse.opened:type_name -> thalweg.v1.ProduceStreamOpened
+	14, // 19: thalweg.v1.ProduceStreamResponse.ack:type_name -> thalweg.v1.ProduceStreamAck
+	5,  // 20: thalweg.v1.ProduceStreamAck.response:type_name -> thalweg.v1.ProduceResponse
+	22, // 21: thalweg.v1.ProduceStreamAck.error:type_name -> thalweg.v1.Error
+	16, // 22: thalweg.v1.ProduceStreamAck.next_transaction:type_name -> thalweg.v1.InitProducerResponse
+	5,  // 23: thalweg.v1.ProduceStreamAck.partial_response:type_name -> thalweg.v1.ProduceResponse
+	1,  // 24: thalweg.v1.ProducerService.Produce:input_type -> thalweg.v1.ProduceRequest
+	10, // 25: thalweg.v1.ProducerService.ProduceStream:input_type -> thalweg.v1.ProduceStreamRequest
+	15, // 26: thalweg.v1.ProducerService.InitProducer:input_type -> thalweg.v1.InitProducerRequest
+	5,  // 27: thalweg.v1.ProducerService.Produce:output_type -> thalweg.v1.ProduceResponse
+	12, // 28: thalweg.v1.ProducerService.ProduceStream:output_type -> thalweg.v1.ProduceStreamResponse
+	16, // 29: thalweg.v1.ProducerService.InitProducer:output_type -> thalweg.v1.InitProducerResponse
+	27, // [27:30] is the sub-list for method output_type
+	24, // [24:27] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_thalweg_v1_producer_proto_init() }
@@ -1677,26 +1739,26 @@ func file_thalweg_v1_producer_proto_init() {
 		(*ProduceRequest_Records)(nil),
 		(*ProduceRequest_RecordBatch)(nil),
 	}
-	file_thalweg_v1_producer_proto_msgTypes[1].OneofWrappers = []any{
+	file_thalweg_v1_producer_proto_msgTypes[2].OneofWrappers = []any{
 		(*Delay_AfterMs)(nil),
 		(*Delay_AtMs)(nil),
 	}
-	file_thalweg_v1_producer_proto_msgTypes[10].OneofWrappers = []any{
+	file_thalweg_v1_producer_proto_msgTypes[11].OneofWrappers = []any{
 		(*ProduceStreamResponse_Opened)(nil),
 		(*ProduceStreamResponse_Ack)(nil),
 	}
-	file_thalweg_v1_producer_proto_msgTypes[12].OneofWrappers = []any{
+	file_thalweg_v1_producer_proto_msgTypes[13].OneofWrappers = []any{
 		(*ProduceStreamAck_Response)(nil),
 		(*ProduceStreamAck_Error)(nil),
 	}
-	file_thalweg_v1_producer_proto_msgTypes[13].OneofWrappers = []any{}
+	file_thalweg_v1_producer_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_thalweg_v1_producer_proto_rawDesc), len(file_thalweg_v1_producer_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -38,7 +38,7 @@ type ProducerServiceClient interface {
 	Produce(ctx context.Context, in *ProduceRequest, opts ...grpc.CallOption) (*ProduceResponse, error)
 	// Like Produce, but pipelined: the server appends the requests in the order in which they are sent, and
 	// answers in the same order. The server's first message is `opened`. A failed request does not end the
-	// stream, unless it is larger than max_request_bytes, or its `key_encoding` or `value_encoding` fails.
+	// stream, unless it is larger than max_request_bytes, or its `records_to_encode` are refused.
 	// When the client half-closes, the server answers the open requests and ends the stream with
 	// OK.
 	ProduceStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ProduceStreamRequest, ProduceStreamResponse], error)
@@ -101,7 +101,7 @@ type ProducerServiceServer interface {
 	Produce(context.Context, *ProduceRequest) (*ProduceResponse, error)
 	// Like Produce, but pipelined: the server appends the requests in the order in which they are sent, and
 	// answers in the same order. The server's first message is `opened`. A failed request does not end the
-	// stream, unless it is larger than max_request_bytes, or its `key_encoding` or `value_encoding` fails.
+	// stream, unless it is larger than max_request_bytes, or its `records_to_encode` are refused.
 	// When the client half-closes, the server answers the open requests and ends the stream with
 	// OK.
 	ProduceStream(grpc.BidiStreamingServer[ProduceStreamRequest, ProduceStreamResponse]) error

@@ -1766,9 +1766,14 @@ type DecodeRecordsRequest struct {
 	// The records. Only their keys, values and headers are read.
 	Records []*Record `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	// Show dates, times and timestamps as ISO 8601 text.
-	IsoTimes      bool `protobuf:"varint,2,opt,name=iso_times,json=isoTimes,proto3" json:"iso_times,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	IsoTimes bool `protobuf:"varint,2,opt,name=iso_times,json=isoTimes,proto3" json:"iso_times,omitempty"`
+	// The text of your own Avro schema for the keys, as in Decoding.
+	// Errors: INCOMPATIBLE_FEATURE_LEVEL (below level 20), INVALID_SCHEMA.
+	KeyReaderSchema string `protobuf:"bytes,3,opt,name=key_reader_schema,json=keyReaderSchema,proto3" json:"key_reader_schema,omitempty"`
+	// The same for the values.
+	ValueReaderSchema string `protobuf:"bytes,4,opt,name=value_reader_schema,json=valueReaderSchema,proto3" json:"value_reader_schema,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *DecodeRecordsRequest) Reset() {
@@ -1815,15 +1820,31 @@ func (x *DecodeRecordsRequest) GetIsoTimes() bool {
 	return false
 }
 
+func (x *DecodeRecordsRequest) GetKeyReaderSchema() string {
+	if x != nil {
+		return x.KeyReaderSchema
+	}
+	return ""
+}
+
+func (x *DecodeRecordsRequest) GetValueReaderSchema() string {
+	if x != nil {
+		return x.ValueReaderSchema
+	}
+	return ""
+}
+
 // The first records of the request, decoded. Ask again for the others.
 type DecodeRecordsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At least one record, and more up to about 2 MiB.
 	Records []*DecodedRecord `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	// Whether times are ISO 8601 text.
-	IsoTimes      bool `protobuf:"varint,2,opt,name=iso_times,json=isoTimes,proto3" json:"iso_times,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	IsoTimes bool `protobuf:"varint,2,opt,name=iso_times,json=isoTimes,proto3" json:"iso_times,omitempty"`
+	// Whether a reader's schema was applied.
+	UsedReaderSchemas bool `protobuf:"varint,3,opt,name=used_reader_schemas,json=usedReaderSchemas,proto3" json:"used_reader_schemas,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *DecodeRecordsResponse) Reset() {
@@ -1866,6 +1887,13 @@ func (x *DecodeRecordsResponse) GetRecords() []*DecodedRecord {
 func (x *DecodeRecordsResponse) GetIsoTimes() bool {
 	if x != nil {
 		return x.IsoTimes
+	}
+	return false
+}
+
+func (x *DecodeRecordsResponse) GetUsedReaderSchemas() bool {
+	if x != nil {
+		return x.UsedReaderSchemas
 	}
 	return false
 }
@@ -2107,7 +2135,10 @@ type EncodeValuesRequest struct {
 	Origins []*DataOrigin `protobuf:"bytes,5,rep,name=origins,proto3" json:"origins,omitempty"`
 	// Instead of `json`: the bytes that the library of Protobuf or Avro has written. They are checked, and get the schema's
 	// id. Avro needs `version`, and a Protobuf file with several messages needs `message`.
-	Payloads      [][]byte `protobuf:"bytes,6,rep,name=payloads,proto3" json:"payloads,omitempty"`
+	Payloads [][]byte `protobuf:"bytes,6,rep,name=payloads,proto3" json:"payloads,omitempty"`
+	// Whether the results are keys. Each version puts a key into another partition, so after its first version, a subject
+	// that does not end in `-key` then needs `version`.
+	ForKeys       bool `protobuf:"varint,7,opt,name=for_keys,json=forKeys,proto3" json:"for_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2182,6 +2213,13 @@ func (x *EncodeValuesRequest) GetPayloads() [][]byte {
 		return x.Payloads
 	}
 	return nil
+}
+
+func (x *EncodeValuesRequest) GetForKeys() bool {
+	if x != nil {
+		return x.ForKeys
+	}
+	return false
 }
 
 // The first texts of the request, encoded. Ask again for the others, with `version`.
@@ -2836,13 +2874,16 @@ const file_thalweg_v1_schema_proto_rawDesc = "" +
 	"beginEmpty\"\x92\x01\n" +
 	"\x18ConfigureSubjectResponse\x12;\n" +
 	"\x06before\x18\x01 \x01(\v2#.thalweg.v1.DescribeSubjectResponseR\x06before\x129\n" +
-	"\x05after\x18\x02 \x01(\v2#.thalweg.v1.DescribeSubjectResponseR\x05after\"a\n" +
+	"\x05after\x18\x02 \x01(\v2#.thalweg.v1.DescribeSubjectResponseR\x05after\"\xbd\x01\n" +
 	"\x14DecodeRecordsRequest\x12,\n" +
 	"\arecords\x18\x01 \x03(\v2\x12.thalweg.v1.RecordR\arecords\x12\x1b\n" +
-	"\tiso_times\x18\x02 \x01(\bR\bisoTimes\"i\n" +
+	"\tiso_times\x18\x02 \x01(\bR\bisoTimes\x12*\n" +
+	"\x11key_reader_schema\x18\x03 \x01(\tR\x0fkeyReaderSchema\x12.\n" +
+	"\x13value_reader_schema\x18\x04 \x01(\tR\x11valueReaderSchema\"\x99\x01\n" +
 	"\x15DecodeRecordsResponse\x123\n" +
 	"\arecords\x18\x01 \x03(\v2\x19.thalweg.v1.DecodedRecordR\arecords\x12\x1b\n" +
-	"\tiso_times\x18\x02 \x01(\bR\bisoTimes\"i\n" +
+	"\tiso_times\x18\x02 \x01(\bR\bisoTimes\x12.\n" +
+	"\x13used_reader_schemas\x18\x03 \x01(\bR\x11usedReaderSchemas\"i\n" +
 	"\rDecodedRecord\x12)\n" +
 	"\x03key\x18\x01 \x01(\v2\x17.thalweg.v1.DecodedDataR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.thalweg.v1.DecodedDataR\x05value\"\xfb\x01\n" +
@@ -2864,14 +2905,15 @@ const file_thalweg_v1_schema_proto_rawDesc = "" +
 	"schemaGuid\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessageB\f\n" +
 	"\n" +
-	"_schema_id\"\xd6\x01\n" +
+	"_schema_id\"\xf1\x01\n" +
 	"\x13EncodeValuesRequest\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x1d\n" +
 	"\aversion\x18\x02 \x01(\x05H\x00R\aversion\x88\x01\x01\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12\x12\n" +
 	"\x04json\x18\x04 \x03(\fR\x04json\x120\n" +
 	"\aorigins\x18\x05 \x03(\v2\x16.thalweg.v1.DataOriginR\aorigins\x12\x1a\n" +
-	"\bpayloads\x18\x06 \x03(\fR\bpayloadsB\n" +
+	"\bpayloads\x18\x06 \x03(\fR\bpayloads\x12\x19\n" +
+	"\bfor_keys\x18\a \x01(\bR\aforKeysB\n" +
 	"\n" +
 	"\b_version\"{\n" +
 	"\x14EncodeValuesResponse\x12\x16\n" +

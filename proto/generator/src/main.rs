@@ -86,8 +86,7 @@ fn generate(out: &Path) -> Result<(), Box<dyn Error>> {
         // The same holds for records and writes.
         .boxed("thalweg.v1.Record.key_schema")
         .boxed("thalweg.v1.Record.value_schema")
-        .boxed("thalweg.v1.ProduceRequest.key_encoding")
-        .boxed("thalweg.v1.ProduceRequest.value_encoding")
+        .boxed("thalweg.v1.ProduceRequest.records_to_encode")
         .skip_debug(WITH_SECRETS)
         .codec_path("crate::codec::Codec")
         .compile_fds(compiler.file_descriptor_set())?;

@@ -37,8 +37,8 @@ fn fields_of(request: TypeId) -> &'static [Field] {
     if request == TypeId::of::<v1::ListReassignmentsRequest>() { const FIELDS: &[Field] = &[counted(1, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::MetadataRequest>() { const FIELDS: &[Field] = &[counted(1, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::PollRequest>() { const FIELDS: &[Field] = &[counted(8, "seek", &[]), counted(9, "paused", &[]), inside(10, &[counted(1, "topics", &[])])]; return FIELDS; }
-    if request == TypeId::of::<v1::ProduceRequest>() { const FIELDS: &[Field] = &[inside(3, &[records(1, "records", &[headers(3, "headers", &[])])])]; return FIELDS; }
-    if request == TypeId::of::<v1::ProduceStreamRequest>() { const FIELDS: &[Field] = &[inside(2, &[inside(3, &[records(1, "records", &[headers(3, "headers", &[])])])])]; return FIELDS; }
+    if request == TypeId::of::<v1::ProduceRequest>() { const FIELDS: &[Field] = &[inside(3, &[records(1, "records", &[headers(3, "headers", &[])])]), inside(17, &[records(1, "records", &[headers(3, "headers", &[])])])]; return FIELDS; }
+    if request == TypeId::of::<v1::ProduceStreamRequest>() { const FIELDS: &[Field] = &[inside(2, &[inside(3, &[records(1, "records", &[headers(3, "headers", &[])])]), inside(17, &[records(1, "records", &[headers(3, "headers", &[])])])])]; return FIELDS; }
     if request == TypeId::of::<v1::PromoteMirrorRequest>() { const FIELDS: &[Field] = &[counted(2, "topics", &[])]; return FIELDS; }
     if request == TypeId::of::<v1::ReassignPartitionsRequest>() { const FIELDS: &[Field] = &[counted(1, "reassignments", &[]), inside(3, &[counted(1, "topics", &[])])]; return FIELDS; }
     if request == TypeId::of::<v1::ReceiveRequest>() { const FIELDS: &[Field] = &[counted(2, "topics", &[])]; return FIELDS; }

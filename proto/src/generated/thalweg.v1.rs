@@ -1445,7 +1445,8 @@ pub struct Encoding {
     /// The subject of the schema. Empty: the topic's name with `-key` or `-value`.
     #[prost(string, tag = "2")]
     pub subject: ::prost::alloc::string::String,
-    /// The version's number. Absent: the latest one. Avro payloads need the version with which they were written.
+    /// The version's number. Absent: the latest one. Avro payloads need the version with which they were written. A write
+    /// with `producer`, `write_id` or message ids needs it too, because a new version could refuse its retry.
     #[prost(int32, optional, tag = "3")]
     pub version: ::core::option::Option<i32>,
     /// For Protobuf: the name of the message, with or without its package. Payloads need it if the file has several
@@ -1454,8 +1455,10 @@ pub struct Encoding {
     pub message: ::prost::alloc::string::String,
 }
 /// The form in which a read returns keys and values that name a schema. Needs plain records, and the right to read the
-/// schemas. With JSON, the default sizes of responses are 256 KiB of stored records, because JSON is larger.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+/// schemas. JSON is larger than the stored form, so with it Fetch, Poll, Receive and Subscribe return 256 KiB of stored
+/// records by default. Tail and Work split their messages at 2 MiB of decoded records.
+/// Errors: INCOMPATIBLE_FEATURE_LEVEL (below level 20), INVALID_SCHEMA.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Decoding {
     /// The form of the keys. Default: as they are stored.
     #[prost(enumeration = "DataForm", tag = "1")]
@@ -1466,11 +1469,22 @@ pub struct Decoding {
     /// Whether JSON has dates, times and timestamps as ISO 8601 text.
     #[prost(bool, tag = "3")]
     pub iso_times: bool,
+    /// The text of your own Avro schema for the keys, with all the types that it uses. Keys of every version get its form,
+    /// with its defaults and aliases. A key that it cannot read, or would change, has a `problem`. It is not registered.
+    #[prost(string, tag = "4")]
+    pub key_reader_schema: ::prost::alloc::string::String,
+    /// The same for the values.
+    #[prost(string, tag = "5")]
+    pub value_reader_schema: ::prost::alloc::string::String,
+    /// Returns Avro payloads without a reader's schema, as they were written. Parse each with the schema that its record
+    /// names. Default: they have a `problem`, because another version can read the bytes as other values.
+    #[prost(bool, tag = "6")]
+    pub avro_as_written: bool,
 }
 /// The schema of a key or a value that a read has decoded.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DataSchema {
-    /// The schema's id, for SchemaService.GetSchema. 0: it is not known.
+    /// The id of the writer's schema, for SchemaService.GetSchema. 0: it is not known.
     #[prost(int32, tag = "1")]
     pub id: i32,
     /// For Protobuf: the full name of the message.
@@ -1479,6 +1493,9 @@ pub struct DataSchema {
     /// Why the data does not decode. It is then returned as it is stored.
     #[prost(string, tag = "3")]
     pub problem: ::prost::alloc::string::String,
+    /// The form that the data has. Check it before you parse: it is not set if the data is returned as it is stored.
+    #[prost(enumeration = "DataForm", tag = "4")]
+    pub form: i32,
 }
 /// Plain records, in order.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1998,7 +2015,7 @@ pub enum DataForm {
     /// As they are stored: the schema's id, and then the payload.
     Unspecified = 0,
     /// Only the payload: the bytes that the library of Protobuf or Avro writes and parses, or the text for a JSON Schema.
-    /// Parse Avro with the schema that the record names, because another version can read the bytes as other values.
+    /// To read Avro in this form, give your schema in the Decoding.
     Payload = 1,
     /// JSON in UTF-8, whatever the format of the schema is.
     Json = 2,
@@ -2440,14 +2457,13 @@ pub struct ProduceRequest {
     /// the index i then has the offset base_offset + i. This saves time on both sides. Use `positions` if there are any.
     #[prost(bool, tag = "16")]
     pub positions_optional: bool,
-    /// The schema and the form of the keys. Needs plain records. Absent: they are stored as they are sent. If a key does
-    /// not fit, nothing is written, and a ProduceStream ends.
+    /// Instead of `records`: plain records whose keys or values the broker checks against a schema, and stores with its id.
+    /// If one does not fit, nothing is written, and a ProduceStream ends.
     /// Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_RECORD.
     #[prost(message, optional, boxed, tag = "17")]
-    pub key_encoding: ::core::option::Option<::prost::alloc::boxed::Box<Encoding>>,
-    /// The same for the values.
-    #[prost(message, optional, boxed, tag = "18")]
-    pub value_encoding: ::core::option::Option<::prost::alloc::boxed::Box<Encoding>>,
+    pub records_to_encode: ::core::option::Option<
+        ::prost::alloc::boxed::Box<RecordsToEncode>,
+    >,
     /// The records to write.
     #[prost(oneof = "produce_request::Payload", tags = "3, 4")]
     pub payload: ::core::option::Option<produce_request::Payload>,
@@ -2465,6 +2481,19 @@ pub mod produce_request {
         #[prost(bytes, tag = "4")]
         RecordBatch(::prost::bytes::Bytes),
     }
+}
+/// Plain records, with the schemas of their keys and values.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RecordsToEncode {
+    /// The records, in order.
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<Record>,
+    /// The schema and the form of the keys. Equal keys get equal bytes. Absent: they are stored as they are sent.
+    #[prost(message, optional, tag = "2")]
+    pub key_encoding: ::core::option::Option<Encoding>,
+    /// The schema and the form of the values. Absent: they are stored as they are sent.
+    #[prost(message, optional, tag = "3")]
+    pub value_encoding: ::core::option::Option<Encoding>,
 }
 /// When records are due. Without `due`, each record has its own values in the headers `thalweg-delay` (milliseconds, or
 /// a number with a unit such as `10m`) or `thalweg-deliver-at` (milliseconds since the Unix epoch), and perhaps
@@ -2904,7 +2933,7 @@ pub mod producer_service_client {
         }
         /// Like Produce, but pipelined: the server appends the requests in the order in which they are sent, and
         /// answers in the same order. The server's first message is `opened`. A failed request does not end the
-        /// stream, unless it is larger than max_request_bytes, or its `key_encoding` or `value_encoding` fails.
+        /// stream, unless it is larger than max_request_bytes, or its `records_to_encode` are refused.
         /// When the client half-closes, the server answers the open requests and ends the stream with
         /// OK.
         pub async fn produce_stream(
@@ -2981,7 +3010,7 @@ pub mod producer_service_server {
             + 'static;
         /// Like Produce, but pipelined: the server appends the requests in the order in which they are sent, and
         /// answers in the same order. The server's first message is `opened`. A failed request does not end the
-        /// stream, unless it is larger than max_request_bytes, or its `key_encoding` or `value_encoding` fails.
+        /// stream, unless it is larger than max_request_bytes, or its `records_to_encode` are refused.
         /// When the client half-closes, the server answers the open requests and ends the stream with
         /// OK.
         async fn produce_stream(
@@ -3522,6 +3551,13 @@ pub struct DecodeRecordsRequest {
     /// Show dates, times and timestamps as ISO 8601 text.
     #[prost(bool, tag = "2")]
     pub iso_times: bool,
+    /// The text of your own Avro schema for the keys, as in Decoding.
+    /// Errors: INCOMPATIBLE_FEATURE_LEVEL (below level 20), INVALID_SCHEMA.
+    #[prost(string, tag = "3")]
+    pub key_reader_schema: ::prost::alloc::string::String,
+    /// The same for the values.
+    #[prost(string, tag = "4")]
+    pub value_reader_schema: ::prost::alloc::string::String,
 }
 /// The first records of the request, decoded. Ask again for the others.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3532,6 +3568,9 @@ pub struct DecodeRecordsResponse {
     /// Whether times are ISO 8601 text.
     #[prost(bool, tag = "2")]
     pub iso_times: bool,
+    /// Whether a reader's schema was applied.
+    #[prost(bool, tag = "3")]
+    pub used_reader_schemas: bool,
 }
 /// The key and the value of a record as JSON.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3606,6 +3645,10 @@ pub struct EncodeValuesRequest {
     /// id. Avro needs `version`, and a Protobuf file with several messages needs `message`.
     #[prost(bytes = "bytes", repeated, tag = "6")]
     pub payloads: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Whether the results are keys. Each version puts a key into another partition, so after its first version, a subject
+    /// that does not end in `-key` then needs `version`.
+    #[prost(bool, tag = "7")]
+    pub for_keys: bool,
 }
 /// The first texts of the request, encoded. Ask again for the others, with `version`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

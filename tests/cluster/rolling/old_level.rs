@@ -4,13 +4,17 @@ use super::load::Load;
 use super::readers::Readers;
 use super::{PARTITIONS, Process, TOPIC, WHOLE_AGAIN_MS, check, order, restart, server_of};
 use crate::harness::{
-    Cluster, Setup, copy_folder, eventually, from_workspace, program_under_test, released_program,
+    Cluster, Setup, copy_folder, eventually, fetch_request, from_workspace, program_under_test, refused,
+    released_program,
 };
 use crate::stored_data::unpack;
 use std::fs;
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
+use thalweg_proto::v1;
+use thalweg_types::ErrorCode;
 use thalweg_types::feature_level::MIN_SERVING_LEVEL;
+use tonic::Code;
 
 /// The feature level of the first release's stored data.
 const STORED_LEVEL: u64 = 2;
@@ -71,6 +75,15 @@ fn check_stored_records(cluster: &Cluster, stored: &Path) {
     assert!(parse(&found.text()) == parse(&wanted), "the records differ");
 }
 
+/// Brokers of the previous release could be in the cluster, and would return the stored bytes.
+fn check_decoding_is_refused(cluster: &Cluster) {
+    let decoding = Some(v1::Decoding { value: v1::DataForm::Payload.into(), ..Default::default() });
+    let request = v1::FetchRequest { decoding, ..fetch_request("plain", 0, 0) };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let fetched = runtime.block_on(async { cluster.api(0).await.consumer.clone().fetch(request).await });
+    refused(fetched, Code::FailedPrecondition, ErrorCode::IncompatibleFeatureLevel);
+}
+
 #[test]
 #[ignore = "slow"]
 fn processes_that_do_not_return_do_not_block_the_raise() {
@@ -83,6 +96,7 @@ fn processes_that_do_not_return_do_not_block_the_raise() {
 
     (1..=2).for_each(|id| start_stored_broker(&mut cluster, stored.path(), id));
     check_stored_records(&cluster, stored.path());
+    check_decoding_is_refused(&cluster);
 }
 
 #[test]

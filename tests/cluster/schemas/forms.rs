@@ -4,7 +4,6 @@ use super::{ORDER, decoded, register};
 use crate::harness::{Api, Dev, fetch_request, refused, within};
 use bytes::Bytes;
 use std::pin::Pin;
-use thalweg_proto::v1::produce_request::Payload;
 use thalweg_proto::v1::queue_service_client::QueueServiceClient;
 use thalweg_proto::v1::{self, DataForm, partition_data::Data, subscribe_request::Command};
 use thalweg_types::ErrorCode;
@@ -16,6 +15,9 @@ const PARCELS: &str =
 /// An [`ORDER`] with the id 7 and the note `a`.
 const ORDER_PAYLOAD: &[u8] = b"\x0e\x02a";
 const ORDER_JSON: &[u8] = br#"{"id":7,"note":"a"}"#;
+/// A reader's schema for an [`ORDER`], which lacks its fields and has another one.
+const READER: &str =
+    r#"{"type":"record","name":"Order","fields":[{"name":"paid","type":"boolean","default":true}]}"#;
 
 fn encoding(form: DataForm) -> v1::Encoding {
     v1::Encoding { form: form.into(), ..Default::default() }
@@ -24,17 +26,25 @@ fn encoding(form: DataForm) -> v1::Encoding {
 fn write(topic: &str, values: &[Option<&'static [u8]>], encoding: v1::Encoding) -> v1::ProduceRequest {
     let record =
         |value: &Option<&'static [u8]>| v1::Record { value: value.map(Bytes::from), ..Default::default() };
+    let to_encode = v1::RecordsToEncode {
+        records: values.iter().map(record).collect(),
+        key_encoding: None,
+        value_encoding: Some(encoding),
+    };
     v1::ProduceRequest {
         topic: topic.into(),
         partition: Some(0),
-        payload: Some(Payload::Records(v1::RecordSet { records: values.iter().map(record).collect() })),
-        value_encoding: Some(Box::new(encoding)),
+        records_to_encode: Some(Box::new(to_encode)),
         ..Default::default()
     }
 }
 
 fn decoding(form: DataForm) -> Option<v1::Decoding> {
-    Some(v1::Decoding { value: form.into(), ..Default::default() })
+    Some(v1::Decoding {
+        value: form.into(),
+        avro_as_written: form == DataForm::Payload,
+        ..Default::default()
+    })
 }
 
 fn records_of(partition: v1::PartitionData) -> Option<Vec<v1::Record>> {
@@ -72,7 +82,11 @@ async fn a_write_names_its_schema_and_stores_nothing_that_does_not_fit() {
     let (json, payload) = (encoding(DataForm::Json), encoding(DataForm::Payload));
     let of_first_version = v1::Encoding { version: Some(1), ..payload.clone() };
 
+    let valid = write("orders", &[Some(ORDER_JSON)], json.clone());
+    let plain = v1::produce_request::Payload::Records(v1::RecordSet::default());
     for (request, word) in [
+        (v1::ProduceRequest { payload: Some(plain), ..valid.clone() }, "neither records"),
+        (v1::ProduceRequest { expected_offset: Some(0), write_id: "w".into(), ..valid }, "refuse the retry"),
         (write("orders", &[Some(ORDER_PAYLOAD)], payload.clone()), "version"),
         (write("parcels", &[Some(b"\x08\x05")], payload.clone()), "several messages"),
         (write("orders", &[Some(ORDER_JSON)], encoding(DataForm::Unspecified)), "payloads or JSON"),
@@ -126,11 +140,27 @@ async fn every_read_returns_the_form_that_it_asks_for() {
     assert_eq!(records[1].value_schema, None);
     assert!(records[2].value_schema.as_ref().unwrap().problem.contains("id of a schema"));
 
-    let decoding = decoding(DataForm::Json);
-    let topics = vec!["orders".to_owned()];
-    let mut reads = vec![fetch(&api, "orders", DataForm::Json).await];
+    assert_eq!(fetch(&api, "orders", DataForm::Json).await[0].value.as_deref(), Some(ORDER_JSON));
 
-    let tail = v1::TailRequest { topic: "orders".into(), until_end: true, decoding, ..Default::default() };
+    let as_schema = |text: &str| {
+        Some(v1::Decoding {
+            value: DataForm::Json.into(),
+            value_reader_schema: text.into(),
+            ..Default::default()
+        })
+    };
+    let decoding = || as_schema(READER);
+    let topics = vec!["orders".to_owned()];
+    let request = v1::FetchRequest { decoding: decoding(), ..fetch_request("orders", 0, 0) };
+    let mut fetched = api.consumer.clone().fetch(request).await.unwrap().into_inner();
+    let mut reads = vec![records_of(fetched.partitions.remove(0)).unwrap()];
+
+    let tail = v1::TailRequest {
+        topic: "orders".into(),
+        until_end: true,
+        decoding: decoding(),
+        ..Default::default()
+    };
     let messages = api.consumer.clone().tail(tail).await.unwrap().into_inner();
     reads.push(first(messages, |message| Some(message.records)).await.unwrap());
 
@@ -147,7 +177,7 @@ async fn every_read_returns_the_form_that_it_asks_for() {
         group_id: "polling".into(),
         member_id: joined.member_id,
         cursor: joined.cursor,
-        decoding,
+        decoding: decoding(),
         ..Default::default()
     };
     let polled = async {
@@ -162,7 +192,8 @@ async fn every_read_returns_the_form_that_it_asks_for() {
     reads.push(within("polled records", polled).await);
 
     let subscribe = async |group: &str, credit: v1::FetchStreamCredit| {
-        let start = v1::SubscribeStart { options: Some(options(group)), decoding, ..Default::default() };
+        let start =
+            v1::SubscribeStart { options: Some(options(group)), decoding: decoding(), ..Default::default() };
         let commands = [Command::Start(start), Command::Credit(credit)]
             .map(|command| v1::SubscribeRequest { command: Some(command), dealt_with: None });
         let events = api.groups.clone().subscribe(iter(commands).chain(pending())).await?.into_inner();
@@ -181,13 +212,19 @@ async fn every_read_returns_the_form_that_it_asks_for() {
         group_id: "receiving".into(),
         topics: topics.clone(),
         max_wait_ms: Some(30_000),
-        decoding,
+        decoding: decoding(),
         ..Default::default()
     };
+    let mistaken = v1::ReceiveRequest { decoding: as_schema("{"), ..receive.clone() };
+    refused(queues.receive(mistaken).await, Code::InvalidArgument, ErrorCode::InvalidSchema);
     reads.push(queues.receive(receive).await.unwrap().into_inner().deliveries.remove(0).records);
 
-    let start =
-        v1::WorkStart { group_id: "working".into(), topics: topics.clone(), decoding, ..Default::default() };
+    let start = v1::WorkStart {
+        group_id: "working".into(),
+        topics: topics.clone(),
+        decoding: decoding(),
+        ..Default::default()
+    };
     let start = v1::WorkRequest { start: Some(start), credit: 1, ..Default::default() };
     let events = queues.work(iter([start]).chain(pending())).await.unwrap().into_inner();
     let delivered = first(events, |message| match message.event? {
@@ -197,7 +234,7 @@ async fn every_read_returns_the_form_that_it_asks_for() {
     reads.push(delivered.await.unwrap());
 
     for records in reads {
-        assert_eq!(records[0].value.as_deref(), Some(ORDER_JSON));
+        assert_eq!(records[0].value.as_deref(), Some(&br#"{"paid":true}"#[..]));
     }
 }
 
@@ -218,7 +255,12 @@ async fn streams_split_json_that_a_client_would_refuse() {
     api.produce(write("wide", &[Some(&b"\x64\x00"[..]); COUNT], encoding)).await.unwrap();
     let decoding = decoding(DataForm::Json);
 
-    let tail = v1::TailRequest { topic: "wide".into(), until_end: true, decoding, ..Default::default() };
+    let tail = v1::TailRequest {
+        topic: "wide".into(),
+        until_end: true,
+        decoding: decoding.clone(),
+        ..Default::default()
+    };
     let messages = api.consumer.clone().tail(tail).await.unwrap().into_inner();
     let tailed = messages.map(|message| message.unwrap().records);
 

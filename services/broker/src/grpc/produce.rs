@@ -94,7 +94,7 @@ impl Handler {
     ) -> Result<Response<v1::ProduceResponse>, Status> {
         let caller = self.caller_of(&request)?;
         let on_failed = OnFailedItem::of(&caller, request.metadata().as_ref())?;
-        prepare_write(request.get_mut());
+        prepare_write(request.get_mut())?;
         let warnings = ignored::produce(request.get_ref());
         let context =
             trace::of_call(self.operations.tracing(), request.metadata().as_ref(), request.get_ref());

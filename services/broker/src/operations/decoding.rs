@@ -5,10 +5,14 @@ use crate::access::Caller;
 use futures_util::future::{Either, ready};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use thalweg_cluster_logs::stream::MessageStream;
 use thalweg_proto::v1::partition_data::Data;
 use thalweg_proto::v1::subscribe_request::Command;
 use thalweg_proto::{ApiError, v1};
+use thalweg_queues::Queues;
+use thalweg_schemas::Schemas;
+use thalweg_types::Retriable;
 use tonic::Status;
 use tonic_prost::prost::Message;
 
@@ -17,28 +21,58 @@ const DEFAULT_BYTES_FOR_JSON: u32 = 256 << 10;
 /// The most bytes of decoded records in a message of a stream whose reader cannot choose its size. Most clients of gRPC
 /// refuse more than 4 MiB.
 const MAX_MESSAGE_BYTES: usize = 2 << 20;
+/// How long a failed read tries to give its jobs back.
+const RETURN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What a read has asked for.
+#[derive(Clone)]
+pub(super) struct Decoding {
+    forms: Arc<v1::Decoding>,
+    /// The queue, if the read gets jobs.
+    queue: Option<String>,
+}
+
+impl Decoding {
+    /// The same decoding for the jobs of a queue.
+    pub(super) fn of_queue(self, queue: &str) -> Decoding {
+        Decoding { queue: Some(queue.to_owned()), ..self }
+    }
+}
 
 /// The decoding of a stream, which its first request names.
-pub(super) type StreamDecoding = Arc<OnceLock<v1::Decoding>>;
+pub(super) type StreamDecoding = Arc<OnceLock<Decoding>>;
 
 /// Takes the decoding out of a request, so that no other broker applies it too. `max_bytes` is the request's limit for
 /// the size of a response.
-pub(super) fn take_decoding(
+fn take_decoding(
     field: &mut Option<v1::Decoding>,
     max_bytes: &mut Option<u32>,
-) -> Result<Option<v1::Decoding>, ApiError> {
+) -> Result<Option<Decoding>, ApiError> {
     let Some(decoding) = field.take().filter(|decoding| *decoding != v1::Decoding::default()) else {
         return Ok(None);
     };
     if [decoding.key, decoding.value].into_iter().any(|form| v1::DataForm::try_from(form).is_err()) {
         return Err(ApiError::invalid("decoding", "this broker does not know the form"));
     }
-    if [decoding.key(), decoding.value()].contains(&v1::DataForm::Json) {
+    let forms = [decoding.key(), decoding.value()];
+    if forms.contains(&v1::DataForm::Json) {
         max_bytes.get_or_insert(DEFAULT_BYTES_FOR_JSON);
     } else if decoding.iso_times {
         return Err(ApiError::invalid("decoding.iso_times", "it has no effect without JSON"));
     }
-    Ok(Some(decoding))
+    if decoding.avro_as_written && !forms.contains(&v1::DataForm::Payload) {
+        return Err(ApiError::invalid("decoding.avro_as_written", "it has no effect without payloads"));
+    }
+    for (part, form, schema) in [
+        ("key", decoding.key(), &decoding.key_reader_schema),
+        ("value", decoding.value(), &decoding.value_reader_schema),
+    ] {
+        if form == v1::DataForm::Unspecified && !schema.is_empty() {
+            let why = format!("it has no effect without a form; set decoding.{part}");
+            return Err(ApiError::invalid(format!("decoding.{part}_reader_schema"), why));
+        }
+    }
+    Ok(Some(Decoding { forms: Arc::new(decoding), queue: None }))
 }
 
 /// Takes the decoding out of a member's requests.
@@ -76,7 +110,7 @@ pub(super) fn take_from_worker(
         if let Some(start) = &mut request.start
             && let Some(decoding) = take_decoding(&mut start.decoding, &mut None)?
         {
-            taken.get_or_init(|| decoding);
+            taken.get_or_init(|| decoding.of_queue(&start.group_id));
         }
         Ok(request)
     };
@@ -84,15 +118,28 @@ pub(super) fn take_from_worker(
 }
 
 impl Operations {
+    /// Like [`take_decoding`], and checks that this cluster can serve it.
+    pub(super) async fn checked_decoding(
+        &self,
+        field: &mut Option<v1::Decoding>,
+        max_bytes: &mut Option<u32>,
+    ) -> Result<Option<Decoding>, ApiError> {
+        let decoding = take_decoding(field, max_bytes)?;
+        if let Some(decoding) = &decoding {
+            Box::pin(self.schemas.check_decoding(&decoding.forms)).await?;
+        }
+        Ok(decoding)
+    }
+
     /// Decodes the records of an answer, if its request has asked for that.
     pub(super) async fn decoded<T: WithRecords>(
         &self,
         caller: &Caller,
-        decoding: Option<v1::Decoding>,
+        decoding: Option<Decoding>,
         mut answer: Answer<T>,
     ) -> Result<Answer<T>, ApiError> {
         if let Some(decoding) = decoding {
-            self.schemas.decode_read(caller, decoding, answer.message.records()?).await?;
+            Box::pin(decode(&self.schemas, &self.queues, caller, &decoding, &mut answer.message)).await?;
             answer.charge = Some(self.charge_answer(answer.message.encoded_len()));
         }
         Ok(answer)
@@ -105,26 +152,75 @@ impl Operations {
         decoding: StreamDecoding,
         messages: MessageStream<T>,
     ) -> MessageStream<T> {
-        let shared = Arc::new((Arc::clone(&self.schemas), Caller { deadline: None, ..caller.clone() }));
-        let decode = move |mut message: T| {
-            let Some(decoding) = decoding.get().copied() else {
+        let caller = Caller { deadline: None, ..caller.clone() };
+        let shared = Arc::new((Arc::clone(&self.schemas), Arc::clone(&self.queues), caller));
+        let mut is_checked = false;
+        let decode_next = move |mut message: T| {
+            let Some(decoding) = decoding.get().cloned() else {
                 return Either::Left(ready(Ok(Either::Left(stream::iter([Ok(message)])))));
             };
             let shared = Arc::clone(&shared);
+            let is_first = !std::mem::replace(&mut is_checked, true);
             Either::Right(Box::pin(async move {
-                let (schemas, caller) = &*shared;
-                schemas.decode_read(caller, decoding, message.records()?).await?;
+                let (schemas, queues, caller) = &*shared;
+                // A worker has no jobs before its first message.
+                if is_first {
+                    schemas.check_decoding(&decoding.forms).await?;
+                }
+                decode(schemas, queues, caller, &decoding, &mut message).await?;
                 Ok::<_, Status>(Either::Right(stream::iter(message.split().into_iter().map(Ok))))
             }))
         };
-        messages.and_then(decode).try_flatten().boxed()
+        messages.and_then(decode_next).try_flatten().boxed()
     }
+}
+
+/// Decodes the records of a response. If that fails for a passing reason, its jobs do not lose an attempt.
+async fn decode<T: WithRecords>(
+    schemas: &Schemas,
+    queues: &Queues,
+    caller: &Caller,
+    decoding: &Decoding,
+    response: &mut T,
+) -> Result<(), ApiError> {
+    let decoded = schemas.decode_read(caller, &decoding.forms, response.records()?).await;
+    if let Err(error) = &decoded
+        && error.retriable() != Retriable::No
+        && let Some(queue) = &decoding.queue
+    {
+        let caller = Caller { deadline: None, ..caller.clone() }.with_timeout(RETURN_TIMEOUT);
+        if let Err(error) = queues.settle(&caller, returning(queue, response.jobs())).await {
+            tracing::debug!(queue, %error, "jobs that were not decoded stay locked");
+        }
+    }
+    decoded
+}
+
+/// The request that gives jobs back without counting their delivery.
+fn returning(queue: &str, jobs: &[v1::Delivery]) -> v1::SettleRequest {
+    let mut settlements = Vec::new();
+    for delivery in jobs {
+        settlements.extend(delivery.records.iter().map(|record| v1::Settlement {
+            topic: delivery.topic.clone(),
+            partition: delivery.partition,
+            offset: record.offset,
+            lock_id: delivery.lock_id,
+            outcome: v1::Outcome::Return.into(),
+            ..Default::default()
+        }));
+    }
+    v1::SettleRequest { group_id: queue.to_owned(), settlements }
 }
 
 /// A response that can have records.
 pub(super) trait WithRecords: Message + Sized + 'static {
     /// Fails if it has encoded batches.
     fn records(&mut self) -> Result<Vec<&mut v1::Record>, ApiError>;
+
+    /// The jobs that it delivers.
+    fn jobs(&self) -> &[v1::Delivery] {
+        &[]
+    }
 
     /// The same content in messages of up to [`MAX_MESSAGE_BYTES`], unless the reader can limit their size itself.
     fn split(self) -> Vec<Self> {
@@ -181,6 +277,10 @@ impl WithRecords for v1::ReceiveResponse {
     fn records(&mut self) -> Result<Vec<&mut v1::Record>, ApiError> {
         Ok(of_jobs(&mut self.deliveries))
     }
+
+    fn jobs(&self) -> &[v1::Delivery] {
+        &self.deliveries
+    }
 }
 
 impl WithRecords for v1::TailResponse {
@@ -219,6 +319,13 @@ impl WithRecords for v1::WorkResponse {
         match &mut self.event {
             Some(v1::work_response::Event::Delivered(delivered)) => Ok(of_jobs(&mut delivered.deliveries)),
             _ => Ok(Vec::new()),
+        }
+    }
+
+    fn jobs(&self) -> &[v1::Delivery] {
+        match &self.event {
+            Some(v1::work_response::Event::Delivered(delivered)) => &delivered.deliveries,
+            _ => &[],
         }
     }
 

@@ -1,6 +1,5 @@
 //! The operations whose one answer has records.
 
-use super::decoding::take_decoding;
 use super::delivered::DeliveryCounter;
 use super::{Answer, Operations, checked};
 use crate::access::Caller;
@@ -15,7 +14,7 @@ impl Operations {
         mut request: v1::FetchRequest,
     ) -> CallFuture<'a, Answer<v1::FetchResponse>> {
         Box::pin(async move {
-            let decoding = take_decoding(&mut request.decoding, &mut request.max_bytes)?;
+            let decoding = self.checked_decoding(&mut request.decoding, &mut request.max_bytes).await?;
             let answer: Answer<v1::FetchResponse> =
                 checked(caller, "fetch", request, |request| self.logs.fetch(caller, request)).await?;
             DeliveryCounter::for_response(&self.local, caller, &answer.message)
@@ -31,7 +30,7 @@ impl Operations {
         mut request: v1::PollRequest,
     ) -> CallFuture<'a, Answer<v1::PollResponse>> {
         Box::pin(async move {
-            let decoding = take_decoding(&mut request.decoding, &mut request.max_bytes)?;
+            let decoding = self.checked_decoding(&mut request.decoding, &mut request.max_bytes).await?;
             let answer: Answer<v1::PollResponse> =
                 checked(caller, "poll", request, |request| self.groups.poll(caller, request)).await?;
             DeliveryCounter::for_response(&self.local, caller, &answer.message)
@@ -47,7 +46,8 @@ impl Operations {
         mut request: v1::ReceiveRequest,
     ) -> CallFuture<'a, Answer<v1::ReceiveResponse>> {
         Box::pin(async move {
-            let decoding = take_decoding(&mut request.decoding, &mut request.max_bytes)?;
+            let decoding = self.checked_decoding(&mut request.decoding, &mut request.max_bytes).await?;
+            let decoding = decoding.map(|decoding| decoding.of_queue(&request.group_id));
             let answer: Answer<v1::ReceiveResponse> =
                 checked(caller, "receive", request, |request| self.queues.receive(caller, request)).await?;
             DeliveryCounter::new(&self.local, caller).jobs(&answer.message.deliveries);

@@ -1,7 +1,7 @@
 //! The operations that answer with a stream. If they also read a stream, they check each of its messages.
 
 use super::Operations;
-use super::decoding::{StreamDecoding, take_decoding, take_from_member, take_from_worker};
+use super::decoding::{StreamDecoding, take_from_member, take_from_worker};
 use super::delivered::DeliveryCounter;
 use crate::access::{CallOrigin, Caller, CheckedRequest, check_assignments, check_member};
 use futures_util::{StreamExt, TryStreamExt};
@@ -46,7 +46,7 @@ impl Operations {
         caller: &Caller,
         mut request: v1::TailRequest,
     ) -> Result<MessageStream<v1::TailResponse>, ApiError> {
-        let decoding = take_decoding(&mut request.decoding, &mut None)?;
+        let decoding = self.checked_decoding(&mut request.decoding, &mut None).await?;
         let topic = request.topic.clone();
         let counter = DeliveryCounter::new(&self.local, caller);
         let messages = self.uncounted_tail(caller, request).await?;

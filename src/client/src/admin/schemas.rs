@@ -3,7 +3,8 @@
 use super::Admin;
 use crate::client::MAX_CONTROL_MESSAGE;
 use crate::proto::schema_service_client::SchemaServiceClient;
-use crate::{ClientError, proto};
+use crate::{ClientError, ConsumerRecord, proto};
+use thalweg_proto::schema_calls::decode_with;
 
 /// Defines a method of [`Admin`] for each call of `SchemaService`.
 macro_rules! calls {
@@ -47,4 +48,39 @@ calls! {
     decode_records(DecodeRecordsRequest) -> DecodeRecordsResponse;
     /// Encodes the first texts of a request with a subject's schema.
     encode_values(EncodeValuesRequest) -> EncodeValuesResponse;
+}
+
+impl Admin {
+    /// Turns keys and values into JSON. With the text of your own Avro schema, those of every version get its form, with
+    /// its defaults and aliases. Data that the schema cannot read, or would change, has a `problem` instead of JSON.
+    ///
+    /// A job has such a record, and a [`ConsumerRecord`] converts into one.
+    pub async fn decode_as(
+        &self,
+        records: &[proto::Record],
+        key_schema: Option<&str>,
+        value_schema: Option<&str>,
+    ) -> Result<Vec<proto::DecodedRecord>, ClientError> {
+        let options = proto::DecodeRecordsRequest {
+            key_reader_schema: key_schema.unwrap_or_default().to_owned(),
+            value_reader_schema: value_schema.unwrap_or_default().to_owned(),
+            ..Default::default()
+        };
+        decode_with(records, options, |request| async move { self.decode_records(&request).await }).await
+    }
+}
+
+impl From<&ConsumerRecord> for proto::Record {
+    fn from(record: &ConsumerRecord) -> proto::Record {
+        let headers =
+            record.headers.iter().map(|header| proto::Header::new(&header.key, header.value.clone()));
+        proto::Record {
+            key: record.key.clone(),
+            value: record.value.clone(),
+            headers: headers.collect(),
+            timestamp_ms: Some(record.timestamp.0),
+            offset: record.offset.get(),
+            ..Default::default()
+        }
+    }
 }

@@ -324,24 +324,32 @@ class Encoding(_message.Message):
     def __init__(self, form: _Optional[_Union[DataForm, str]] = ..., subject: _Optional[str] = ..., version: _Optional[int] = ..., message: _Optional[str] = ...) -> None: ...
 
 class Decoding(_message.Message):
-    __slots__ = ("key", "value", "iso_times")
+    __slots__ = ("key", "value", "iso_times", "key_reader_schema", "value_reader_schema", "avro_as_written")
     KEY_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     ISO_TIMES_FIELD_NUMBER: _ClassVar[int]
+    KEY_READER_SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    VALUE_READER_SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    AVRO_AS_WRITTEN_FIELD_NUMBER: _ClassVar[int]
     key: DataForm
     value: DataForm
     iso_times: bool
-    def __init__(self, key: _Optional[_Union[DataForm, str]] = ..., value: _Optional[_Union[DataForm, str]] = ..., iso_times: _Optional[bool] = ...) -> None: ...
+    key_reader_schema: str
+    value_reader_schema: str
+    avro_as_written: bool
+    def __init__(self, key: _Optional[_Union[DataForm, str]] = ..., value: _Optional[_Union[DataForm, str]] = ..., iso_times: _Optional[bool] = ..., key_reader_schema: _Optional[str] = ..., value_reader_schema: _Optional[str] = ..., avro_as_written: _Optional[bool] = ...) -> None: ...
 
 class DataSchema(_message.Message):
-    __slots__ = ("id", "message", "problem")
+    __slots__ = ("id", "message", "problem", "form")
     ID_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    FORM_FIELD_NUMBER: _ClassVar[int]
     id: int
     message: str
     problem: str
-    def __init__(self, id: _Optional[int] = ..., message: _Optional[str] = ..., problem: _Optional[str] = ...) -> None: ...
+    form: DataForm
+    def __init__(self, id: _Optional[int] = ..., message: _Optional[str] = ..., problem: _Optional[str] = ..., form: _Optional[_Union[DataForm, str]] = ...) -> None: ...
 
 class RecordSet(_message.Message):
     __slots__ = ("records",)

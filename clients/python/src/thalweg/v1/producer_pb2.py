@@ -26,7 +26,7 @@ from thalweg.v1 import common_pb2 as thalweg_dot_v1_dot_common__pb2
 from thalweg.v1 import trace_pb2 as thalweg_dot_v1_dot_trace__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19thalweg/v1/producer.proto\x12\nthalweg.v1\x1a\x17thalweg/v1/common.proto\x1a\x16thalweg/v1/trace.proto\"\xeb\x04\n\x0eProduceRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x16\n\tpartition\x18\x02 \x01(\x05H\x01\x88\x01\x01\x12(\n\x07records\x18\x03 \x01(\x0b\x32\x15.thalweg.v1.RecordSetH\x00\x12\x16\n\x0crecord_batch\x18\x04 \x01(\x0cH\x00\x12\x1e\n\x04\x61\x63ks\x18\x05 \x01(\x0e\x32\x10.thalweg.v1.Acks\x12\x12\n\ntimeout_ms\x18\x06 \x01(\r\x12,\n\x0b\x63ompression\x18\x07 \x01(\x0e\x32\x17.thalweg.v1.Compression\x12$\n\x07routing\x18\x08 \x01(\x0e\x32\x13.thalweg.v1.Routing\x12.\n\x08producer\x18\t \x01(\x0b\x32\x1c.thalweg.v1.ProducerSequence\x12\x18\n\x10transactional_id\x18\n \x01(\t\x12\x10\n\x08topic_id\x18\x0b \x01(\x0c\x12 \n\x05\x64\x65lay\x18\x0c \x01(\x0b\x32\x11.thalweg.v1.Delay\x12\x1c\n\x0f\x65xpected_offset\x18\r \x01(\x03H\x02\x88\x01\x01\x12\x10\n\x08write_id\x18\x0e \x01(\t\x12\x1a\n\x12positions_optional\x18\x10 \x01(\x08\x12*\n\x0ckey_encoding\x18\x11 \x01(\x0b\x32\x14.thalweg.v1.Encoding\x12,\n\x0evalue_encoding\x18\x12 \x01(\x0b\x32\x14.thalweg.v1.EncodingB\t\n\x07payloadB\x0c\n\n_partitionB\x12\n\x10_expected_offsetJ\x04\x08\x0f\x10\x10R\x11\x66\x61il_on_any_error\"P\n\x05\x44\x65lay\x12\x12\n\x08\x61\x66ter_ms\x18\x01 \x01(\x04H\x00\x12\x0f\n\x05\x61t_ms\x18\x02 \x01(\x03H\x00\x12\n\n\x02id\x18\x03 \x01(\t\x12\x0f\n\x07replace\x18\x04 \x01(\x08\x42\x05\n\x03\x64ue\"Q\n\x10ProducerSequence\x12\x13\n\x0bproducer_id\x18\x01 \x01(\x03\x12\x16\n\x0eproducer_epoch\x18\x02 \x01(\x05\x12\x10\n\x08sequence\x18\x03 \x01(\x05\"\x7f\n\x0fProduceResponse\x12*\n\x07results\x18\x01 \x03(\x0b\x32\x19.thalweg.v1.ProduceResult\x12-\n\tpositions\x18\x02 \x03(\x0b\x32\x1a.thalweg.v1.RecordPosition\x12\x11\n\tdelay_ids\x18\x03 \x03(\t\"\xa1\x02\n\rProduceResult\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12\x13\n\x0b\x62\x61se_offset\x18\x02 \x01(\x03\x12\x13\n\x0blast_offset\x18\x03 \x01(\x03\x12\x1a\n\x12log_append_time_ms\x18\x04 \x01(\x03\x12\x18\n\x10log_start_offset\x18\x05 \x01(\x03\x12\x11\n\tduplicate\x18\x06 \x01(\x08\x12*\n\ndurability\x18\x07 \x01(\x0b\x32\x16.thalweg.v1.Durability\x12 \n\x05\x65rror\x18\x08 \x01(\x0b\x32\x11.thalweg.v1.Error\x12\x17\n\x0f\x64\x65lay_id_prefix\x18\t \x01(\t\x12#\n\x07repeats\x18\n \x03(\x0b\x32\x12.thalweg.v1.Repeat\"\'\n\x06Repeat\x12\r\n\x05index\x18\x01 \x01(\r\x12\x0e\n\x06offset\x18\x02 \x01(\x03\"E\n\nDurability\x12\x10\n\x08replicas\x18\x01 \x01(\x05\x12\x0f\n\x07\x66synced\x18\x02 \x01(\x08\x12\x14\n\x0cleader_epoch\x18\x03 \x01(\x05\"C\n\x0eRecordPosition\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12\x0e\n\x06offset\x18\x02 \x01(\x03\x12\x0e\n\x06repeat\x18\x03 \x01(\x08\"\xbd\x01\n\x14ProduceStreamRequest\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12+\n\x07produce\x18\x02 \x01(\x0b\x32\x1a.thalweg.v1.ProduceRequest\x12/\n\rtrace_context\x18\x03 \x01(\x0b\x32\x18.thalweg.v1.TraceContext\x12/\n\x06\x63ommit\x18\x04 \x01(\x0b\x32\x1f.thalweg.v1.ProduceStreamCommit\"~\n\x13ProduceStreamCommit\x12\x18\n\x10transactional_id\x18\x01 \x01(\t\x12\x13\n\x0bproducer_id\x18\x02 \x01(\x03\x12\x16\n\x0eproducer_epoch\x18\x03 \x01(\x05\x12 \n\x18next_transaction_follows\x18\x04 \x01(\x08\"\x80\x01\n\x15ProduceStreamResponse\x12\x31\n\x06opened\x18\x01 \x01(\x0b\x32\x1f.thalweg.v1.ProduceStreamOpenedH\x00\x12+\n\x03\x61\x63k\x18\x02 \x01(\x0b\x32\x1c.thalweg.v1.ProduceStreamAckH\x00\x42\x07\n\x05\x65vent\"\xcc\x01\n\x13ProduceStreamOpened\x12\x1b\n\x13max_in_flight_bytes\x18\x01 \x01(\x04\x12\x19\n\x11max_request_bytes\x18\x02 \x01(\x04\x12\x17\n\x0f\x61\x63\x63\x65pts_commits\x18\x03 \x01(\x08\x12 \n\x18\x61\x63\x63\x65pts_next_transaction\x18\x04 \x01(\x08\x12%\n\x1d\x61\x63\x63\x65pts_delays_and_conditions\x18\x05 \x01(\x08\x12\x1b\n\x13\x61\x63\x63\x65pts_message_ids\x18\x06 \x01(\x08\"\xfd\x01\n\x10ProduceStreamAck\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12/\n\x08response\x18\x02 \x01(\x0b\x32\x1b.thalweg.v1.ProduceResponseH\x00\x12\"\n\x05\x65rror\x18\x03 \x01(\x0b\x32\x11.thalweg.v1.ErrorH\x00\x12:\n\x10next_transaction\x18\x04 \x01(\x0b\x32 .thalweg.v1.InitProducerResponse\x12\x35\n\x10partial_response\x18\x05 \x01(\x0b\x32\x1b.thalweg.v1.ProduceResponseB\t\n\x07outcome\"\xc9\x01\n\x13InitProducerRequest\x12\x18\n\x0bproducer_id\x18\x01 \x01(\x03H\x00\x88\x01\x01\x12\x1b\n\x0eproducer_epoch\x18\x02 \x01(\x05H\x01\x88\x01\x01\x12\x18\n\x10transactional_id\x18\x03 \x01(\t\x12#\n\x16transaction_timeout_ms\x18\x04 \x01(\rH\x02\x88\x01\x01\x42\x0e\n\x0c_producer_idB\x11\n\x0f_producer_epochB\x19\n\x17_transaction_timeout_ms\"C\n\x14InitProducerResponse\x12\x13\n\x0bproducer_id\x18\x01 \x01(\x03\x12\x16\n\x0eproducer_epoch\x18\x02 \x01(\x05*J\n\x04\x41\x63ks\x12\x14\n\x10\x41\x43KS_UNSPECIFIED\x10\x00\x12\r\n\tACKS_NONE\x10\x01\x12\x0f\n\x0b\x41\x43KS_LEADER\x10\x02\x12\x0c\n\x08\x41\x43KS_ALL\x10\x03\x32\x82\x02\n\x0fProducerService\x12\x42\n\x07Produce\x12\x1a.thalweg.v1.ProduceRequest\x1a\x1b.thalweg.v1.ProduceResponse\x12X\n\rProduceStream\x12 .thalweg.v1.ProduceStreamRequest\x1a!.thalweg.v1.ProduceStreamResponse(\x01\x30\x01\x12Q\n\x0cInitProducer\x12\x1f.thalweg.v1.InitProducerRequest\x1a .thalweg.v1.InitProducerResponseBN\n\x0e\x64\x65v.thalweg.v1P\x01Z:github.com/thalweg-dev/thalweg/gen/go/thalweg/v1;thalwegv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19thalweg/v1/producer.proto\x12\nthalweg.v1\x1a\x17thalweg/v1/common.proto\x1a\x16thalweg/v1/trace.proto\"\xc9\x04\n\x0eProduceRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x16\n\tpartition\x18\x02 \x01(\x05H\x01\x88\x01\x01\x12(\n\x07records\x18\x03 \x01(\x0b\x32\x15.thalweg.v1.RecordSetH\x00\x12\x16\n\x0crecord_batch\x18\x04 \x01(\x0cH\x00\x12\x1e\n\x04\x61\x63ks\x18\x05 \x01(\x0e\x32\x10.thalweg.v1.Acks\x12\x12\n\ntimeout_ms\x18\x06 \x01(\r\x12,\n\x0b\x63ompression\x18\x07 \x01(\x0e\x32\x17.thalweg.v1.Compression\x12$\n\x07routing\x18\x08 \x01(\x0e\x32\x13.thalweg.v1.Routing\x12.\n\x08producer\x18\t \x01(\x0b\x32\x1c.thalweg.v1.ProducerSequence\x12\x18\n\x10transactional_id\x18\n \x01(\t\x12\x10\n\x08topic_id\x18\x0b \x01(\x0c\x12 \n\x05\x64\x65lay\x18\x0c \x01(\x0b\x32\x11.thalweg.v1.Delay\x12\x1c\n\x0f\x65xpected_offset\x18\r \x01(\x03H\x02\x88\x01\x01\x12\x10\n\x08write_id\x18\x0e \x01(\t\x12\x1a\n\x12positions_optional\x18\x10 \x01(\x08\x12\x36\n\x11records_to_encode\x18\x11 \x01(\x0b\x32\x1b.thalweg.v1.RecordsToEncodeB\t\n\x07payloadB\x0c\n\n_partitionB\x12\n\x10_expected_offsetJ\x04\x08\x0f\x10\x10R\x11\x66\x61il_on_any_error\"\x90\x01\n\x0fRecordsToEncode\x12#\n\x07records\x18\x01 \x03(\x0b\x32\x12.thalweg.v1.Record\x12*\n\x0ckey_encoding\x18\x02 \x01(\x0b\x32\x14.thalweg.v1.Encoding\x12,\n\x0evalue_encoding\x18\x03 \x01(\x0b\x32\x14.thalweg.v1.Encoding\"P\n\x05\x44\x65lay\x12\x12\n\x08\x61\x66ter_ms\x18\x01 \x01(\x04H\x00\x12\x0f\n\x05\x61t_ms\x18\x02 \x01(\x03H\x00\x12\n\n\x02id\x18\x03 \x01(\t\x12\x0f\n\x07replace\x18\x04 \x01(\x08\x42\x05\n\x03\x64ue\"Q\n\x10ProducerSequence\x12\x13\n\x0bproducer_id\x18\x01 \x01(\x03\x12\x16\n\x0eproducer_epoch\x18\x02 \x01(\x05\x12\x10\n\x08sequence\x18\x03 \x01(\x05\"\x7f\n\x0fProduceResponse\x12*\n\x07results\x18\x01 \x03(\x0b\x32\x19.thalweg.v1.ProduceResult\x12-\n\tpositions\x18\x02 \x03(\x0b\x32\x1a.thalweg.v1.RecordPosition\x12\x11\n\tdelay_ids\x18\x03 \x03(\t\"\xa1\x02\n\rProduceResult\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12\x13\n\x0b\x62\x61se_offset\x18\x02 \x01(\x03\x12\x13\n\x0blast_offset\x18\x03 \x01(\x03\x12\x1a\n\x12log_append_time_ms\x18\x04 \x01(\x03\x12\x18\n\x10log_start_offset\x18\x05 \x01(\x03\x12\x11\n\tduplicate\x18\x06 \x01(\x08\x12*\n\ndurability\x18\x07 \x01(\x0b\x32\x16.thalweg.v1.Durability\x12 \n\x05\x65rror\x18\x08 \x01(\x0b\x32\x11.thalweg.v1.Error\x12\x17\n\x0f\x64\x65lay_id_prefix\x18\t \x01(\t\x12#\n\x07repeats\x18\n \x03(\x0b\x32\x12.thalweg.v1.Repeat\"\'\n\x06Repeat\x12\r\n\x05index\x18\x01 \x01(\r\x12\x0e\n\x06offset\x18\x02 \x01(\x03\"E\n\nDurability\x12\x10\n\x08replicas\x18\x01 \x01(\x05\x12\x0f\n\x07\x66synced\x18\x02 \x01(\x08\x12\x14\n\x0cleader_epoch\x18\x03 \x01(\x05\"C\n\x0eRecordPosition\x12\x11\n\tpartition\x18\x01 \x01(\x05\x12\x0e\n\x06offset\x18\x02 \x01(\x03\x12\x0e\n\x06repeat\x18\x03 \x01(\x08\"\xbd\x01\n\x14ProduceStreamRequest\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12+\n\x07produce\x18\x02 \x01(\x0b\x32\x1a.thalweg.v1.ProduceRequest\x12/\n\rtrace_context\x18\x03 \x01(\x0b\x32\x18.thalweg.v1.TraceContext\x12/\n\x06\x63ommit\x18\x04 \x01(\x0b\x32\x1f.thalweg.v1.ProduceStreamCommit\"~\n\x13ProduceStreamCommit\x12\x18\n\x10transactional_id\x18\x01 \x01(\t\x12\x13\n\x0bproducer_id\x18\x02 \x01(\x03\x12\x16\n\x0eproducer_epoch\x18\x03 \x01(\x05\x12 \n\x18next_transaction_follows\x18\x04 \x01(\x08\"\x80\x01\n\x15ProduceStreamResponse\x12\x31\n\x06opened\x18\x01 \x01(\x0b\x32\x1f.thalweg.v1.ProduceStreamOpenedH\x00\x12+\n\x03\x61\x63k\x18\x02 \x01(\x0b\x32\x1c.thalweg.v1.ProduceStreamAckH\x00\x42\x07\n\x05\x65vent\"\xcc\x01\n\x13ProduceStreamOpened\x12\x1b\n\x13max_in_flight_bytes\x18\x01 \x01(\x04\x12\x19\n\x11max_request_bytes\x18\x02 \x01(\x04\x12\x17\n\x0f\x61\x63\x63\x65pts_commits\x18\x03 \x01(\x08\x12 \n\x18\x61\x63\x63\x65pts_next_transaction\x18\x04 \x01(\x08\x12%\n\x1d\x61\x63\x63\x65pts_delays_and_conditions\x18\x05 \x01(\x08\x12\x1b\n\x13\x61\x63\x63\x65pts_message_ids\x18\x06 \x01(\x08\"\xfd\x01\n\x10ProduceStreamAck\x12\x16\n\x0e\x63orrelation_id\x18\x01 \x01(\x04\x12/\n\x08response\x18\x02 \x01(\x0b\x32\x1b.thalweg.v1.ProduceResponseH\x00\x12\"\n\x05\x65rror\x18\x03 \x01(\x0b\x32\x11.thalweg.v1.ErrorH\x00\x12:\n\x10next_transaction\x18\x04 \x01(\x0b\x32 .thalweg.v1.InitProducerResponse\x12\x35\n\x10partial_response\x18\x05 \x01(\x0b\x32\x1b.thalweg.v1.ProduceResponseB\t\n\x07outcome\"\xc9\x01\n\x13InitProducerRequest\x12\x18\n\x0bproducer_id\x18\x01 \x01(\x03H\x00\x88\x01\x01\x12\x1b\n\x0eproducer_epoch\x18\x02 \x01(\x05H\x01\x88\x01\x01\x12\x18\n\x10transactional_id\x18\x03 \x01(\t\x12#\n\x16transaction_timeout_ms\x18\x04 \x01(\rH\x02\x88\x01\x01\x42\x0e\n\x0c_producer_idB\x11\n\x0f_producer_epochB\x19\n\x17_transaction_timeout_ms\"C\n\x14InitProducerResponse\x12\x13\n\x0bproducer_id\x18\x01 \x01(\x03\x12\x16\n\x0eproducer_epoch\x18\x02 \x01(\x05*J\n\x04\x41\x63ks\x12\x14\n\x10\x41\x43KS_UNSPECIFIED\x10\x00\x12\r\n\tACKS_NONE\x10\x01\x12\x0f\n\x0b\x41\x43KS_LEADER\x10\x02\x12\x0c\n\x08\x41\x43KS_ALL\x10\x03\x32\x82\x02\n\x0fProducerService\x12\x42\n\x07Produce\x12\x1a.thalweg.v1.ProduceRequest\x1a\x1b.thalweg.v1.ProduceResponse\x12X\n\rProduceStream\x12 .thalweg.v1.ProduceStreamRequest\x1a!.thalweg.v1.ProduceStreamResponse(\x01\x30\x01\x12Q\n\x0cInitProducer\x12\x1f.thalweg.v1.InitProducerRequest\x1a .thalweg.v1.InitProducerResponseBN\n\x0e\x64\x65v.thalweg.v1P\x01Z:github.com/thalweg-dev/thalweg/gen/go/thalweg/v1;thalwegv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,38 +34,40 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'thalweg.v1.producer_pb2', _
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\016dev.thalweg.v1P\001Z:github.com/thalweg-dev/thalweg/gen/go/thalweg/v1;thalwegv1'
-  _globals['_ACKS']._serialized_start=2666
-  _globals['_ACKS']._serialized_end=2740
+  _globals['_ACKS']._serialized_start=2779
+  _globals['_ACKS']._serialized_end=2853
   _globals['_PRODUCEREQUEST']._serialized_start=91
-  _globals['_PRODUCEREQUEST']._serialized_end=710
-  _globals['_DELAY']._serialized_start=712
-  _globals['_DELAY']._serialized_end=792
-  _globals['_PRODUCERSEQUENCE']._serialized_start=794
-  _globals['_PRODUCERSEQUENCE']._serialized_end=875
-  _globals['_PRODUCERESPONSE']._serialized_start=877
-  _globals['_PRODUCERESPONSE']._serialized_end=1004
-  _globals['_PRODUCERESULT']._serialized_start=1007
-  _globals['_PRODUCERESULT']._serialized_end=1296
-  _globals['_REPEAT']._serialized_start=1298
-  _globals['_REPEAT']._serialized_end=1337
-  _globals['_DURABILITY']._serialized_start=1339
-  _globals['_DURABILITY']._serialized_end=1408
-  _globals['_RECORDPOSITION']._serialized_start=1410
-  _globals['_RECORDPOSITION']._serialized_end=1477
-  _globals['_PRODUCESTREAMREQUEST']._serialized_start=1480
-  _globals['_PRODUCESTREAMREQUEST']._serialized_end=1669
-  _globals['_PRODUCESTREAMCOMMIT']._serialized_start=1671
-  _globals['_PRODUCESTREAMCOMMIT']._serialized_end=1797
-  _globals['_PRODUCESTREAMRESPONSE']._serialized_start=1800
-  _globals['_PRODUCESTREAMRESPONSE']._serialized_end=1928
-  _globals['_PRODUCESTREAMOPENED']._serialized_start=1931
-  _globals['_PRODUCESTREAMOPENED']._serialized_end=2135
-  _globals['_PRODUCESTREAMACK']._serialized_start=2138
-  _globals['_PRODUCESTREAMACK']._serialized_end=2391
-  _globals['_INITPRODUCERREQUEST']._serialized_start=2394
-  _globals['_INITPRODUCERREQUEST']._serialized_end=2595
-  _globals['_INITPRODUCERRESPONSE']._serialized_start=2597
-  _globals['_INITPRODUCERRESPONSE']._serialized_end=2664
-  _globals['_PRODUCERSERVICE']._serialized_start=2743
-  _globals['_PRODUCERSERVICE']._serialized_end=3001
+  _globals['_PRODUCEREQUEST']._serialized_end=676
+  _globals['_RECORDSTOENCODE']._serialized_start=679
+  _globals['_RECORDSTOENCODE']._serialized_end=823
+  _globals['_DELAY']._serialized_start=825
+  _globals['_DELAY']._serialized_end=905
+  _globals['_PRODUCERSEQUENCE']._serialized_start=907
+  _globals['_PRODUCERSEQUENCE']._serialized_end=988
+  _globals['_PRODUCERESPONSE']._serialized_start=990
+  _globals['_PRODUCERESPONSE']._serialized_end=1117
+  _globals['_PRODUCERESULT']._serialized_start=1120
+  _globals['_PRODUCERESULT']._serialized_end=1409
+  _globals['_REPEAT']._serialized_start=1411
+  _globals['_REPEAT']._serialized_end=1450
+  _globals['_DURABILITY']._serialized_start=1452
+  _globals['_DURABILITY']._serialized_end=1521
+  _globals['_RECORDPOSITION']._serialized_start=1523
+  _globals['_RECORDPOSITION']._serialized_end=1590
+  _globals['_PRODUCESTREAMREQUEST']._serialized_start=1593
+  _globals['_PRODUCESTREAMREQUEST']._serialized_end=1782
+  _globals['_PRODUCESTREAMCOMMIT']._serialized_start=1784
+  _globals['_PRODUCESTREAMCOMMIT']._serialized_end=1910
+  _globals['_PRODUCESTREAMRESPONSE']._serialized_start=1913
+  _globals['_PRODUCESTREAMRESPONSE']._serialized_end=2041
+  _globals['_PRODUCESTREAMOPENED']._serialized_start=2044
+  _globals['_PRODUCESTREAMOPENED']._serialized_end=2248
+  _globals['_PRODUCESTREAMACK']._serialized_start=2251
+  _globals['_PRODUCESTREAMACK']._serialized_end=2504
+  _globals['_INITPRODUCERREQUEST']._serialized_start=2507
+  _globals['_INITPRODUCERREQUEST']._serialized_end=2708
+  _globals['_INITPRODUCERRESPONSE']._serialized_start=2710
+  _globals['_INITPRODUCERRESPONSE']._serialized_end=2777
+  _globals['_PRODUCERSERVICE']._serialized_start=2856
+  _globals['_PRODUCERSERVICE']._serialized_end=3114
 # @@protoc_insertion_point(module_scope)

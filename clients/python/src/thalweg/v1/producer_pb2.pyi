@@ -21,7 +21,7 @@ ACKS_LEADER: Acks
 ACKS_ALL: Acks
 
 class ProduceRequest(_message.Message):
-    __slots__ = ("topic", "partition", "records", "record_batch", "acks", "timeout_ms", "compression", "routing", "producer", "transactional_id", "topic_id", "delay", "expected_offset", "write_id", "positions_optional", "key_encoding", "value_encoding")
+    __slots__ = ("topic", "partition", "records", "record_batch", "acks", "timeout_ms", "compression", "routing", "producer", "transactional_id", "topic_id", "delay", "expected_offset", "write_id", "positions_optional", "records_to_encode")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     RECORDS_FIELD_NUMBER: _ClassVar[int]
@@ -37,8 +37,7 @@ class ProduceRequest(_message.Message):
     EXPECTED_OFFSET_FIELD_NUMBER: _ClassVar[int]
     WRITE_ID_FIELD_NUMBER: _ClassVar[int]
     POSITIONS_OPTIONAL_FIELD_NUMBER: _ClassVar[int]
-    KEY_ENCODING_FIELD_NUMBER: _ClassVar[int]
-    VALUE_ENCODING_FIELD_NUMBER: _ClassVar[int]
+    RECORDS_TO_ENCODE_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     records: _common_pb2.RecordSet
@@ -54,9 +53,18 @@ class ProduceRequest(_message.Message):
     expected_offset: int
     write_id: str
     positions_optional: bool
+    records_to_encode: RecordsToEncode
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., records: _Optional[_Union[_common_pb2.RecordSet, _Mapping]] = ..., record_batch: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, str]] = ..., timeout_ms: _Optional[int] = ..., compression: _Optional[_Union[_common_pb2.Compression, str]] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ..., producer: _Optional[_Union[ProducerSequence, _Mapping]] = ..., transactional_id: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., delay: _Optional[_Union[Delay, _Mapping]] = ..., expected_offset: _Optional[int] = ..., write_id: _Optional[str] = ..., positions_optional: _Optional[bool] = ..., records_to_encode: _Optional[_Union[RecordsToEncode, _Mapping]] = ...) -> None: ...
+
+class RecordsToEncode(_message.Message):
+    __slots__ = ("records", "key_encoding", "value_encoding")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    KEY_ENCODING_FIELD_NUMBER: _ClassVar[int]
+    VALUE_ENCODING_FIELD_NUMBER: _ClassVar[int]
+    records: _containers.RepeatedCompositeFieldContainer[_common_pb2.Record]
     key_encoding: _common_pb2.Encoding
     value_encoding: _common_pb2.Encoding
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., records: _Optional[_Union[_common_pb2.RecordSet, _Mapping]] = ..., record_batch: _Optional[bytes] = ..., acks: _Optional[_Union[Acks, str]] = ..., timeout_ms: _Optional[int] = ..., compression: _Optional[_Union[_common_pb2.Compression, str]] = ..., routing: _Optional[_Union[_common_pb2.Routing, str]] = ..., producer: _Optional[_Union[ProducerSequence, _Mapping]] = ..., transactional_id: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., delay: _Optional[_Union[Delay, _Mapping]] = ..., expected_offset: _Optional[int] = ..., write_id: _Optional[str] = ..., positions_optional: _Optional[bool] = ..., key_encoding: _Optional[_Union[_common_pb2.Encoding, _Mapping]] = ..., value_encoding: _Optional[_Union[_common_pb2.Encoding, _Mapping]] = ...) -> None: ...
+    def __init__(self, records: _Optional[_Iterable[_Union[_common_pb2.Record, _Mapping]]] = ..., key_encoding: _Optional[_Union[_common_pb2.Encoding, _Mapping]] = ..., value_encoding: _Optional[_Union[_common_pb2.Encoding, _Mapping]] = ...) -> None: ...
 
 class Delay(_message.Message):
     __slots__ = ("after_ms", "at_ms", "id", "replace")

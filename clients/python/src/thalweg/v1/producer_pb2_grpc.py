@@ -70,7 +70,7 @@ class ProducerServiceServicer:
     def ProduceStream(self, request_iterator, context):
         """Like Produce, but pipelined: the server appends the requests in the order in which they are sent, and
         answers in the same order. The server's first message is `opened`. A failed request does not end the
-        stream, unless it is larger than max_request_bytes, or its `key_encoding` or `value_encoding` fails.
+        stream, unless it is larger than max_request_bytes, or its `records_to_encode` are refused.
         When the client half-closes, the server answers the open requests and ends the stream with
         OK.
         """

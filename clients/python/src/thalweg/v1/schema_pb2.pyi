@@ -298,20 +298,26 @@ class ConfigureSubjectResponse(_message.Message):
     def __init__(self, before: _Optional[_Union[DescribeSubjectResponse, _Mapping]] = ..., after: _Optional[_Union[DescribeSubjectResponse, _Mapping]] = ...) -> None: ...
 
 class DecodeRecordsRequest(_message.Message):
-    __slots__ = ("records", "iso_times")
+    __slots__ = ("records", "iso_times", "key_reader_schema", "value_reader_schema")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     ISO_TIMES_FIELD_NUMBER: _ClassVar[int]
+    KEY_READER_SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    VALUE_READER_SCHEMA_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[_common_pb2.Record]
     iso_times: bool
-    def __init__(self, records: _Optional[_Iterable[_Union[_common_pb2.Record, _Mapping]]] = ..., iso_times: _Optional[bool] = ...) -> None: ...
+    key_reader_schema: str
+    value_reader_schema: str
+    def __init__(self, records: _Optional[_Iterable[_Union[_common_pb2.Record, _Mapping]]] = ..., iso_times: _Optional[bool] = ..., key_reader_schema: _Optional[str] = ..., value_reader_schema: _Optional[str] = ...) -> None: ...
 
 class DecodeRecordsResponse(_message.Message):
-    __slots__ = ("records", "iso_times")
+    __slots__ = ("records", "iso_times", "used_reader_schemas")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     ISO_TIMES_FIELD_NUMBER: _ClassVar[int]
+    USED_READER_SCHEMAS_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[DecodedRecord]
     iso_times: bool
-    def __init__(self, records: _Optional[_Iterable[_Union[DecodedRecord, _Mapping]]] = ..., iso_times: _Optional[bool] = ...) -> None: ...
+    used_reader_schemas: bool
+    def __init__(self, records: _Optional[_Iterable[_Union[DecodedRecord, _Mapping]]] = ..., iso_times: _Optional[bool] = ..., used_reader_schemas: _Optional[bool] = ...) -> None: ...
 
 class DecodedRecord(_message.Message):
     __slots__ = ("key", "value")
@@ -350,20 +356,22 @@ class DataOrigin(_message.Message):
     def __init__(self, schema_id: _Optional[int] = ..., schema_guid: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
 
 class EncodeValuesRequest(_message.Message):
-    __slots__ = ("subject", "version", "message", "json", "origins", "payloads")
+    __slots__ = ("subject", "version", "message", "json", "origins", "payloads", "for_keys")
     SUBJECT_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     JSON_FIELD_NUMBER: _ClassVar[int]
     ORIGINS_FIELD_NUMBER: _ClassVar[int]
     PAYLOADS_FIELD_NUMBER: _ClassVar[int]
+    FOR_KEYS_FIELD_NUMBER: _ClassVar[int]
     subject: str
     version: int
     message: str
     json: _containers.RepeatedScalarFieldContainer[bytes]
     origins: _containers.RepeatedCompositeFieldContainer[DataOrigin]
     payloads: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, subject: _Optional[str] = ..., version: _Optional[int] = ..., message: _Optional[str] = ..., json: _Optional[_Iterable[bytes]] = ..., origins: _Optional[_Iterable[_Union[DataOrigin, _Mapping]]] = ..., payloads: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    for_keys: bool
+    def __init__(self, subject: _Optional[str] = ..., version: _Optional[int] = ..., message: _Optional[str] = ..., json: _Optional[_Iterable[bytes]] = ..., origins: _Optional[_Iterable[_Union[DataOrigin, _Mapping]]] = ..., payloads: _Optional[_Iterable[bytes]] = ..., for_keys: _Optional[bool] = ...) -> None: ...
 
 class EncodeValuesResponse(_message.Message):
     __slots__ = ("values", "id", "version", "used_origins")

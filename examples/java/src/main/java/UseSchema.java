@@ -11,9 +11,10 @@ void main() throws IOException {
   var topic = System.getProperty("topic", "typed-orders");
 
   var write = ProduceRequest.newBuilder().setTopic(topic);
-  write.getValueEncodingBuilder().setForm(DataForm.DATA_FORM_PAYLOAD);
+  var records = write.getRecordsToEncodeBuilder();
+  records.getValueEncodingBuilder().setForm(DataForm.DATA_FORM_PAYLOAD);
   var order = Order.newBuilder().setId(7).setNote("gift").build();
-  write.getRecordsBuilder().addRecordsBuilder().setValue(order.toByteString());
+  records.addRecordsBuilder().setValue(order.toByteString());
   ProducerServiceGrpc.newBlockingStub(channel).produce(write.build());
 
   var read = TailRequest.newBuilder().setTopic(topic).setUntilEnd(true);
@@ -21,12 +22,12 @@ void main() throws IOException {
   var responses = ConsumerServiceGrpc.newBlockingStub(channel).tail(read.build());
   while (responses.hasNext()) {
     for (var record : responses.next().getRecordsList()) {
-      var problem = record.getValueSchema().getProblem();
-      if (!problem.isEmpty()) {
-        System.err.println("cannot decode offset " + record.getOffset() + ": " + problem);
-      } else if (record.hasValue()) {
+      var schema = record.getValueSchema();
+      if (schema.getForm() == DataForm.DATA_FORM_PAYLOAD) {
         var found = Order.parseFrom(record.getValue());
         IO.println("order " + found.getId() + ": " + found.getNote());
+      } else if (record.hasValue()) {
+        System.err.println("offset " + record.getOffset() + " is not decoded: " + schema.getProblem());
       }
     }
   }

@@ -20,14 +20,14 @@ mod revision;
 mod tests;
 
 pub use data::{
-    Codecs, Encoder, Formats, MAX_JSON_BYTES, Missed, Part, RecordReader, Refusal, Rule, STACK_BYTES, Times,
-    subjects_of_topic,
+    Codecs, Encoder, Formats, MAX_JSON_BYTES, Missed, Part, ReaderSchemas, RecordReader, Refusal, Rule,
+    STACK_BYTES, Times, subjects_of_topic,
 };
 pub use imports::{declared_id, defined_types, imports, path_of_address};
 pub use parsed::{Parsed, Referenced};
 pub use registry::{
-    AllRights, Change, Draft, MAX_VERSIONS, Registry, RegistryFormat, RestoreWarnings, Rights,
-    SourceRegistry, Totals, check_size, check_subject, takes_ids,
+    AllRights, Change, Draft, MAX_VERSIONS, MirrorDifferences, Registry, RegistryFormat, RestoreWarnings,
+    Rights, SourceRegistry, Totals, check_size, check_subject, takes_ids,
 };
 
 use thalweg_proto::ApiError;

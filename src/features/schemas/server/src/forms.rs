@@ -2,11 +2,14 @@
 
 use crate::Schemas;
 use crate::records::PAGE_BYTES;
+use crate::workers::{on_worker, with_large_stack};
 use bytes::Bytes;
+use std::sync::Arc;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_proto::{ApiError, v1};
-use thalweg_schema_rules::{Part, RecordReader, Rights};
+use thalweg_schema_rules::{Part, ReaderSchemas, RecordReader, Rights};
 use thalweg_types::ErrorCode;
+use thalweg_types::feature_level::DECODING_LEVEL;
 use tonic_prost::prost::Message;
 
 /// The most keys or values in one step of an encoding or a decoding.
@@ -33,7 +36,9 @@ impl Schemas {
         if subject.is_empty() {
             subject = format!("{topic}-{part}");
         }
-        let mut schema = v1::EncodeValuesRequest { subject, version, message, ..Default::default() };
+        let for_keys = part == Part::Key;
+        let mut schema =
+            v1::EncodeValuesRequest { subject, version, message, for_keys, ..Default::default() };
         let mut all = data_to_encode(part, records)?;
         let mut rest = &mut all[..];
         let mut bytes = 0;
@@ -48,11 +53,6 @@ impl Schemas {
             };
             let encoded = self.encode_page(caller, request).await;
             let response = encoded.map_err(|error| error.renumbered(|place| Some(rest.get(place)?.0)))?;
-            if part == Part::Key && schema.may_move_keys(response.version) {
-                let why = "the subject has had several versions, and each puts a key into another partition; set \
-                    `version` to that of the topic's keys";
-                return Err(ApiError::invalid("version", why));
-            }
             schema.version = Some(response.version);
             let (done, later) = rest.split_at_mut(response.values.len());
             for ((_, data), value) in done.iter_mut().zip(response.values) {
@@ -65,22 +65,50 @@ impl Schemas {
         Ok(())
     }
 
+    /// Checks a decoding before its read, so that a mistake in it costs no job an attempt.
+    ///
+    /// Errors: `INCOMPATIBLE_FEATURE_LEVEL`, `INVALID_SCHEMA`, `THROTTLED`.
+    pub async fn check_decoding(&self, decoding: &Arc<v1::Decoding>) -> Result<(), ApiError> {
+        self.check_decoding_level("decoding")?;
+        if decoding.key_reader_schema.is_empty() && decoding.value_reader_schema.is_empty() {
+            return Ok(());
+        }
+        let _admitted = self.admit(&**decoding)?;
+        let decoding = Arc::clone(decoding);
+        let parse = move || reader_schemas(&decoding).map(drop);
+        on_worker(&self.decoders, || with_large_stack(parse)).await?
+    }
+
+    /// Refuses a field while some brokers may ignore it. A program would get other data from them.
+    pub(crate) fn check_decoding_level(&self, what: &str) -> Result<(), ApiError> {
+        let level = self.context.metadata.image().feature_level();
+        if level >= DECODING_LEVEL {
+            return Ok(());
+        }
+        let message = format!(
+            "{what} needs feature level {DECODING_LEVEL}, and the cluster is at level {level}; upgrade all servers, \
+             then run `thalweg cluster features upgrade`"
+        );
+        Err(ApiError::new(ErrorCode::IncompatibleFeatureLevel, message))
+    }
+
     /// Gives the records of a response the forms that their reader has asked for.
     ///
     /// Errors: `COORDINATOR_NOT_AVAILABLE`, `MESSAGE_TOO_LARGE`.
     pub async fn decode_read(
         &self,
         caller: &Caller,
-        decoding: v1::Decoding,
+        decoding: &Arc<v1::Decoding>,
         mut records: Vec<&mut v1::Record>,
     ) -> Result<(), ApiError> {
         let mut rest = &mut records[..];
         let mut bytes = 0;
         while !rest.is_empty() {
             let page = Vec::from_iter(rest.iter().take(PAGE_RECORDS).map(|record| v1::Record::clone(record)));
+            let decoding = Arc::clone(decoding);
             let converted = self
-                .with_decoder(caller, move |reader, rights| convert_page(reader, rights, decoding, &page))
-                .await?;
+                .with_decoder(caller, move |reader, rights| convert_page(reader, rights, &decoding, &page))
+                .await??;
             let (done, later) = rest.split_at_mut(converted.len());
             for (record, converted) in done.iter_mut().zip(converted) {
                 bytes += converted.encoded_len();
@@ -113,9 +141,10 @@ fn data_to_encode(part: Part, records: &mut [v1::Record]) -> Result<Vec<(usize, 
 fn convert_page(
     reader: &mut RecordReader<'_>,
     rights: &dyn Rights,
-    decoding: v1::Decoding,
+    decoding: &v1::Decoding,
     records: &[v1::Record],
-) -> Vec<v1::Record> {
+) -> Result<Vec<v1::Record>, ApiError> {
+    reader.read_as(reader_schemas(decoding)?);
     let mut converted = Vec::new();
     let mut bytes = 0;
     for record in records {
@@ -126,7 +155,11 @@ fn convert_page(
             break;
         }
     }
-    converted
+    Ok(converted)
+}
+
+fn reader_schemas(decoding: &v1::Decoding) -> Result<ReaderSchemas, ApiError> {
+    ReaderSchemas::parse(&decoding.key_reader_schema, &decoding.value_reader_schema)
 }
 
 fn check_size(bytes: usize, remedy: &str) -> Result<(), ApiError> {

@@ -10,7 +10,7 @@ use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_proto::{ApiError, v1};
 use thalweg_runtime::byte_budget::Charge;
-use thalweg_schema_rules::{Encoder, Missed, RecordReader, Rights, Times};
+use thalweg_schema_rules::{Encoder, Missed, ReaderSchemas, RecordReader, Rights, Times};
 use thalweg_types::ErrorCode;
 use tokio::sync::Semaphore;
 use tonic_prost::prost::Message;
@@ -31,9 +31,12 @@ impl Schemas {
     ) -> CallFuture<'a, (v1::DecodeRecordsResponse, Charge)> {
         Box::pin(async move {
             let _admitted = self.admit(&request)?;
+            if request.has_reader_schema() {
+                self.check_decoding_level("a reader's schema")?;
+            }
             let response = self
                 .with_decoder(caller, move |reader, rights| decode_page(reader, rights, &request))
-                .await?;
+                .await??;
             Ok(self.charged(response))
         })
     }
@@ -139,7 +142,8 @@ fn decode_page(
     reader: &mut RecordReader<'_>,
     rights: &dyn Rights,
     request: &v1::DecodeRecordsRequest,
-) -> v1::DecodeRecordsResponse {
+) -> Result<v1::DecodeRecordsResponse, ApiError> {
+    reader.read_as(ReaderSchemas::parse(&request.key_reader_schema, &request.value_reader_schema)?);
     let mut records = Vec::new();
     let mut bytes = 0;
     let times = Times::of_request(request.iso_times);
@@ -152,5 +156,6 @@ fn decode_page(
         bytes += size_of_val(&decoded) + decoded.encoded_len();
         records.push(decoded);
     }
-    v1::DecodeRecordsResponse { records, iso_times: request.iso_times }
+    let used_reader_schemas = request.has_reader_schema();
+    Ok(v1::DecodeRecordsResponse { records, iso_times: request.iso_times, used_reader_schemas })
 }

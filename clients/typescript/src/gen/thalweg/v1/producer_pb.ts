@@ -4,7 +4,7 @@
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { Compression, Encoding, Error, RecordSet, Routing } from "./common_pb.js";
+import type { Compression, Encoding, Error, Record, RecordSet, Routing } from "./common_pb.js";
 import { file_thalweg_v1_common } from "./common_pb.js";
 import type { TraceContext } from "./trace_pb.js";
 import { file_thalweg_v1_trace } from "./trace_pb.js";
@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file thalweg/v1/producer.proto.
  */
 export const file_thalweg_v1_producer: GenFile = /*@__PURE__*/
-  fileDesc("Chl0aGFsd2VnL3YxL3Byb2R1Y2VyLnByb3RvEgp0aGFsd2VnLnYxIusECg5Qcm9kdWNlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIWCglwYXJ0aXRpb24YAiABKAVIAYgBARIoCgdyZWNvcmRzGAMgASgLMhUudGhhbHdlZy52MS5SZWNvcmRTZXRIABIWCgxyZWNvcmRfYmF0Y2gYBCABKAxIABIeCgRhY2tzGAUgASgOMhAudGhhbHdlZy52MS5BY2tzEhIKCnRpbWVvdXRfbXMYBiABKA0SLAoLY29tcHJlc3Npb24YByABKA4yFy50aGFsd2VnLnYxLkNvbXByZXNzaW9uEiQKB3JvdXRpbmcYCCABKA4yEy50aGFsd2VnLnYxLlJvdXRpbmcSLgoIcHJvZHVjZXIYCSABKAsyHC50aGFsd2VnLnYxLlByb2R1Y2VyU2VxdWVuY2USGAoQdHJhbnNhY3Rpb25hbF9pZBgKIAEoCRIQCgh0b3BpY19pZBgLIAEoDBIgCgVkZWxheRgMIAEoCzIRLnRoYWx3ZWcudjEuRGVsYXkSHAoPZXhwZWN0ZWRfb2Zmc2V0GA0gASgDSAKIAQESEAoId3JpdGVfaWQYDiABKAkSGgoScG9zaXRpb25zX29wdGlvbmFsGBAgASgIEioKDGtleV9lbmNvZGluZxgRIAEoCzIULnRoYWx3ZWcudjEuRW5jb2RpbmcSLAoOdmFsdWVfZW5jb2RpbmcYEiABKAsyFC50aGFsd2VnLnYxLkVuY29kaW5nQgkKB3BheWxvYWRCDAoKX3BhcnRpdGlvbkISChBfZXhwZWN0ZWRfb2Zmc2V0SgQIDxAQUhFmYWlsX29uX2FueV9lcnJvciJQCgVEZWxheRISCghhZnRlcl9tcxgBIAEoBEgAEg8KBWF0X21zGAIgASgDSAASCgoCaWQYAyABKAkSDwoHcmVwbGFjZRgEIAEoCEIFCgNkdWUiUQoQUHJvZHVjZXJTZXF1ZW5jZRITCgtwcm9kdWNlcl9pZBgBIAEoAxIWCg5wcm9kdWNlcl9lcG9jaBgCIAEoBRIQCghzZXF1ZW5jZRgDIAEoBSJ/Cg9Qcm9kdWNlUmVzcG9uc2USKgoHcmVzdWx0cxgBIAMoCzIZLnRoYWx3ZWcudjEuUHJvZHVjZVJlc3VsdBItCglwb3NpdGlvbnMYAiADKAsyGi50aGFsd2VnLnYxLlJlY29yZFBvc2l0aW9uEhEKCWRlbGF5X2lkcxgDIAMoCSKhAgoNUHJvZHVjZVJlc3VsdBIRCglwYXJ0aXRpb24YASABKAUSEwoLYmFzZV9vZmZzZXQYAiABKAMSEwoLbGFzdF9vZmZzZXQYAyABKAMSGgoSbG9nX2FwcGVuZF90aW1lX21zGAQgASgDEhgKEGxvZ19zdGFydF9vZmZzZXQYBSABKAMSEQoJZHVwbGljYXRlGAYgASgIEioKCmR1cmFiaWxpdHkYByABKAsyFi50aGFsd2VnLnYxLkR1cmFiaWxpdHkSIAoFZXJyb3IYCCABKAsyES50aGFsd2VnLnYxLkVycm9yEhcKD2RlbGF5X2lkX3ByZWZpeBgJIAEoCRIjCgdyZXBlYXRzGAogAygLMhIudGhhbHdlZy52MS5SZXBlYXQiJwoGUmVwZWF0Eg0KBWluZGV4GAEgASgNEg4KBm9mZnNldBgCIAEoAyJFCgpEdXJhYmlsaXR5EhAKCHJlcGxpY2FzGAEgASgFEg8KB2ZzeW5jZWQYAiABKAgSFAoMbGVhZGVyX2Vwb2NoGAMgASgFIkMKDlJlY29yZFBvc2l0aW9uEhEKCXBhcnRpdGlvbhgBIAEoBRIOCgZvZmZzZXQYAiABKAMSDgoGcmVwZWF0GAMgASgIIr0BChRQcm9kdWNlU3RyZWFtUmVxdWVzdBIWCg5jb3JyZWxhdGlvbl9pZBgBIAEoBBIrCgdwcm9kdWNlGAIgASgLMhoudGhhbHdlZy52MS5Qcm9kdWNlUmVxdWVzdBIvCg10cmFjZV9jb250ZXh0GAMgASgLMhgudGhhbHdlZy52MS5UcmFjZUNvbnRleHQSLwoGY29tbWl0GAQgASgLMh8udGhhbHdlZy52MS5Qcm9kdWNlU3RyZWFtQ29tbWl0In4KE1Byb2R1Y2VTdHJlYW1Db21taXQSGAoQdHJhbnNhY3Rpb25hbF9pZBgBIAEoCRITCgtwcm9kdWNlcl9pZBgCIAEoAxIWCg5wcm9kdWNlcl9lcG9jaBgDIAEoBRIgChhuZXh0X3RyYW5zYWN0aW9uX2ZvbGxvd3MYBCABKAgigAEKFVByb2R1Y2VTdHJlYW1SZXNwb25zZRIxCgZvcGVuZWQYASABKAsyHy50aGFsd2VnLnYxLlByb2R1Y2VTdHJlYW1PcGVuZWRIABIrCgNhY2sYAiABKAsyHC50aGFsd2VnLnYxLlByb2R1Y2VTdHJlYW1BY2tIAEIHCgVldmVudCLMAQoTUHJvZHVjZVN0cmVhbU9wZW5lZBIbChNtYXhfaW5fZmxpZ2h0X2J5dGVzGAEgASgEEhkKEW1heF9yZXF1ZXN0X2J5dGVzGAIgASgEEhcKD2FjY2VwdHNfY29tbWl0cxgDIAEoCBIgChhhY2NlcHRzX25leHRfdHJhbnNhY3Rpb24YBCABKAgSJQodYWNjZXB0c19kZWxheXNfYW5kX2NvbmRpdGlvbnMYBSABKAgSGwoTYWNjZXB0c19tZXNzYWdlX2lkcxgGIAEoCCL9AQoQUHJvZHVjZVN0cmVhbUFjaxIWCg5jb3JyZWxhdGlvbl9pZBgBIAEoBBIvCghyZXNwb25zZRgCIAEoCzIbLnRoYWx3ZWcudjEuUHJvZHVjZVJlc3BvbnNlSAASIgoFZXJyb3IYAyABKAsyES50aGFsd2VnLnYxLkVycm9ySAASOgoQbmV4dF90cmFuc2FjdGlvbhgEIAEoCzIgLnRoYWx3ZWcudjEuSW5pdFByb2R1Y2VyUmVzcG9uc2USNQoQcGFydGlhbF9yZXNwb25zZRgFIAEoCzIbLnRoYWx3ZWcudjEuUHJvZHVjZVJlc3BvbnNlQgkKB291dGNvbWUiyQEKE0luaXRQcm9kdWNlclJlcXVlc3QSGAoLcHJvZHVjZXJfaWQYASABKANIAIgBARIbCg5wcm9kdWNlcl9lcG9jaBgCIAEoBUgBiAEBEhgKEHRyYW5zYWN0aW9uYWxfaWQYAyABKAkSIwoWdHJhbnNhY3Rpb25fdGltZW91dF9tcxgEIAEoDUgCiAEBQg4KDF9wcm9kdWNlcl9pZEIRCg9fcHJvZHVjZXJfZXBvY2hCGQoXX3RyYW5zYWN0aW9uX3RpbWVvdXRfbXMiQwoUSW5pdFByb2R1Y2VyUmVzcG9uc2USEwoLcHJvZHVjZXJfaWQYASABKAMSFgoOcHJvZHVjZXJfZXBvY2gYAiABKAUqSgoEQWNrcxIUChBBQ0tTX1VOU1BFQ0lGSUVEEAASDQoJQUNLU19OT05FEAESDwoLQUNLU19MRUFERVIQAhIMCghBQ0tTX0FMTBADMoICCg9Qcm9kdWNlclNlcnZpY2USQgoHUHJvZHVjZRIaLnRoYWx3ZWcudjEuUHJvZHVjZVJlcXVlc3QaGy50aGFsd2VnLnYxLlByb2R1Y2VSZXNwb25zZRJYCg1Qcm9kdWNlU3RyZWFtEiAudGhhbHdlZy52MS5Qcm9kdWNlU3RyZWFtUmVxdWVzdBohLnRoYWx3ZWcudjEuUHJvZHVjZVN0cmVhbVJlc3BvbnNlKAEwARJRCgxJbml0UHJvZHVjZXISHy50aGFsd2VnLnYxLkluaXRQcm9kdWNlclJlcXVlc3QaIC50aGFsd2VnLnYxLkluaXRQcm9kdWNlclJlc3BvbnNlQk4KDmRldi50aGFsd2VnLnYxUAFaOmdpdGh1Yi5jb20vdGhhbHdlZy1kZXYvdGhhbHdlZy9nZW4vZ28vdGhhbHdlZy92MTt0aGFsd2VndjFiBnByb3RvMw", [file_thalweg_v1_common, file_thalweg_v1_trace]);
+  fileDesc("Chl0aGFsd2VnL3YxL3Byb2R1Y2VyLnByb3RvEgp0aGFsd2VnLnYxIskECg5Qcm9kdWNlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIWCglwYXJ0aXRpb24YAiABKAVIAYgBARIoCgdyZWNvcmRzGAMgASgLMhUudGhhbHdlZy52MS5SZWNvcmRTZXRIABIWCgxyZWNvcmRfYmF0Y2gYBCABKAxIABIeCgRhY2tzGAUgASgOMhAudGhhbHdlZy52MS5BY2tzEhIKCnRpbWVvdXRfbXMYBiABKA0SLAoLY29tcHJlc3Npb24YByABKA4yFy50aGFsd2VnLnYxLkNvbXByZXNzaW9uEiQKB3JvdXRpbmcYCCABKA4yEy50aGFsd2VnLnYxLlJvdXRpbmcSLgoIcHJvZHVjZXIYCSABKAsyHC50aGFsd2VnLnYxLlByb2R1Y2VyU2VxdWVuY2USGAoQdHJhbnNhY3Rpb25hbF9pZBgKIAEoCRIQCgh0b3BpY19pZBgLIAEoDBIgCgVkZWxheRgMIAEoCzIRLnRoYWx3ZWcudjEuRGVsYXkSHAoPZXhwZWN0ZWRfb2Zmc2V0GA0gASgDSAKIAQESEAoId3JpdGVfaWQYDiABKAkSGgoScG9zaXRpb25zX29wdGlvbmFsGBAgASgIEjYKEXJlY29yZHNfdG9fZW5jb2RlGBEgASgLMhsudGhhbHdlZy52MS5SZWNvcmRzVG9FbmNvZGVCCQoHcGF5bG9hZEIMCgpfcGFydGl0aW9uQhIKEF9leHBlY3RlZF9vZmZzZXRKBAgPEBBSEWZhaWxfb25fYW55X2Vycm9yIpABCg9SZWNvcmRzVG9FbmNvZGUSIwoHcmVjb3JkcxgBIAMoCzISLnRoYWx3ZWcudjEuUmVjb3JkEioKDGtleV9lbmNvZGluZxgCIAEoCzIULnRoYWx3ZWcudjEuRW5jb2RpbmcSLAoOdmFsdWVfZW5jb2RpbmcYAyABKAsyFC50aGFsd2VnLnYxLkVuY29kaW5nIlAKBURlbGF5EhIKCGFmdGVyX21zGAEgASgESAASDwoFYXRfbXMYAiABKANIABIKCgJpZBgDIAEoCRIPCgdyZXBsYWNlGAQgASgIQgUKA2R1ZSJRChBQcm9kdWNlclNlcXVlbmNlEhMKC3Byb2R1Y2VyX2lkGAEgASgDEhYKDnByb2R1Y2VyX2Vwb2NoGAIgASgFEhAKCHNlcXVlbmNlGAMgASgFIn8KD1Byb2R1Y2VSZXNwb25zZRIqCgdyZXN1bHRzGAEgAygLMhkudGhhbHdlZy52MS5Qcm9kdWNlUmVzdWx0Ei0KCXBvc2l0aW9ucxgCIAMoCzIaLnRoYWx3ZWcudjEuUmVjb3JkUG9zaXRpb24SEQoJZGVsYXlfaWRzGAMgAygJIqECCg1Qcm9kdWNlUmVzdWx0EhEKCXBhcnRpdGlvbhgBIAEoBRITCgtiYXNlX29mZnNldBgCIAEoAxITCgtsYXN0X29mZnNldBgDIAEoAxIaChJsb2dfYXBwZW5kX3RpbWVfbXMYBCABKAMSGAoQbG9nX3N0YXJ0X29mZnNldBgFIAEoAxIRCglkdXBsaWNhdGUYBiABKAgSKgoKZHVyYWJpbGl0eRgHIAEoCzIWLnRoYWx3ZWcudjEuRHVyYWJpbGl0eRIgCgVlcnJvchgIIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3ISFwoPZGVsYXlfaWRfcHJlZml4GAkgASgJEiMKB3JlcGVhdHMYCiADKAsyEi50aGFsd2VnLnYxLlJlcGVhdCInCgZSZXBlYXQSDQoFaW5kZXgYASABKA0SDgoGb2Zmc2V0GAIgASgDIkUKCkR1cmFiaWxpdHkSEAoIcmVwbGljYXMYASABKAUSDwoHZnN5bmNlZBgCIAEoCBIUCgxsZWFkZXJfZXBvY2gYAyABKAUiQwoOUmVjb3JkUG9zaXRpb24SEQoJcGFydGl0aW9uGAEgASgFEg4KBm9mZnNldBgCIAEoAxIOCgZyZXBlYXQYAyABKAgivQEKFFByb2R1Y2VTdHJlYW1SZXF1ZXN0EhYKDmNvcnJlbGF0aW9uX2lkGAEgASgEEisKB3Byb2R1Y2UYAiABKAsyGi50aGFsd2VnLnYxLlByb2R1Y2VSZXF1ZXN0Ei8KDXRyYWNlX2NvbnRleHQYAyABKAsyGC50aGFsd2VnLnYxLlRyYWNlQ29udGV4dBIvCgZjb21taXQYBCABKAsyHy50aGFsd2VnLnYxLlByb2R1Y2VTdHJlYW1Db21taXQifgoTUHJvZHVjZVN0cmVhbUNvbW1pdBIYChB0cmFuc2FjdGlvbmFsX2lkGAEgASgJEhMKC3Byb2R1Y2VyX2lkGAIgASgDEhYKDnByb2R1Y2VyX2Vwb2NoGAMgASgFEiAKGG5leHRfdHJhbnNhY3Rpb25fZm9sbG93cxgEIAEoCCKAAQoVUHJvZHVjZVN0cmVhbVJlc3BvbnNlEjEKBm9wZW5lZBgBIAEoCzIfLnRoYWx3ZWcudjEuUHJvZHVjZVN0cmVhbU9wZW5lZEgAEisKA2FjaxgCIAEoCzIcLnRoYWx3ZWcudjEuUHJvZHVjZVN0cmVhbUFja0gAQgcKBWV2ZW50IswBChNQcm9kdWNlU3RyZWFtT3BlbmVkEhsKE21heF9pbl9mbGlnaHRfYnl0ZXMYASABKAQSGQoRbWF4X3JlcXVlc3RfYnl0ZXMYAiABKAQSFwoPYWNjZXB0c19jb21taXRzGAMgASgIEiAKGGFjY2VwdHNfbmV4dF90cmFuc2FjdGlvbhgEIAEoCBIlCh1hY2NlcHRzX2RlbGF5c19hbmRfY29uZGl0aW9ucxgFIAEoCBIbChNhY2NlcHRzX21lc3NhZ2VfaWRzGAYgASgIIv0BChBQcm9kdWNlU3RyZWFtQWNrEhYKDmNvcnJlbGF0aW9uX2lkGAEgASgEEi8KCHJlc3BvbnNlGAIgASgLMhsudGhhbHdlZy52MS5Qcm9kdWNlUmVzcG9uc2VIABIiCgVlcnJvchgDIAEoCzIRLnRoYWx3ZWcudjEuRXJyb3JIABI6ChBuZXh0X3RyYW5zYWN0aW9uGAQgASgLMiAudGhhbHdlZy52MS5Jbml0UHJvZHVjZXJSZXNwb25zZRI1ChBwYXJ0aWFsX3Jlc3BvbnNlGAUgASgLMhsudGhhbHdlZy52MS5Qcm9kdWNlUmVzcG9uc2VCCQoHb3V0Y29tZSLJAQoTSW5pdFByb2R1Y2VyUmVxdWVzdBIYCgtwcm9kdWNlcl9pZBgBIAEoA0gAiAEBEhsKDnByb2R1Y2VyX2Vwb2NoGAIgASgFSAGIAQESGAoQdHJhbnNhY3Rpb25hbF9pZBgDIAEoCRIjChZ0cmFuc2FjdGlvbl90aW1lb3V0X21zGAQgASgNSAKIAQFCDgoMX3Byb2R1Y2VyX2lkQhEKD19wcm9kdWNlcl9lcG9jaEIZChdfdHJhbnNhY3Rpb25fdGltZW91dF9tcyJDChRJbml0UHJvZHVjZXJSZXNwb25zZRITCgtwcm9kdWNlcl9pZBgBIAEoAxIWCg5wcm9kdWNlcl9lcG9jaBgCIAEoBSpKCgRBY2tzEhQKEEFDS1NfVU5TUEVDSUZJRUQQABINCglBQ0tTX05PTkUQARIPCgtBQ0tTX0xFQURFUhACEgwKCEFDS1NfQUxMEAMyggIKD1Byb2R1Y2VyU2VydmljZRJCCgdQcm9kdWNlEhoudGhhbHdlZy52MS5Qcm9kdWNlUmVxdWVzdBobLnRoYWx3ZWcudjEuUHJvZHVjZVJlc3BvbnNlElgKDVByb2R1Y2VTdHJlYW0SIC50aGFsd2VnLnYxLlByb2R1Y2VTdHJlYW1SZXF1ZXN0GiEudGhhbHdlZy52MS5Qcm9kdWNlU3RyZWFtUmVzcG9uc2UoATABElEKDEluaXRQcm9kdWNlchIfLnRoYWx3ZWcudjEuSW5pdFByb2R1Y2VyUmVxdWVzdBogLnRoYWx3ZWcudjEuSW5pdFByb2R1Y2VyUmVzcG9uc2VCTgoOZGV2LnRoYWx3ZWcudjFQAVo6Z2l0aHViLmNvbS90aGFsd2VnLWRldi90aGFsd2VnL2dlbi9nby90aGFsd2VnL3YxO3RoYWx3ZWd2MWIGcHJvdG8z", [file_thalweg_v1_common, file_thalweg_v1_trace]);
 
 /**
  * One write to one topic.
@@ -156,20 +156,13 @@ export type ProduceRequest = Message<"thalweg.v1.ProduceRequest"> & {
   positionsOptional: boolean;
 
   /**
-   * The schema and the form of the keys. Needs plain records. Absent: they are stored as they are sent. If a key does
-   * not fit, nothing is written, and a ProduceStream ends.
+   * Instead of `records`: plain records whose keys or values the broker checks against a schema, and stores with its id.
+   * If one does not fit, nothing is written, and a ProduceStream ends.
    * Errors: UNKNOWN_SUBJECT, UNKNOWN_SCHEMA, INVALID_RECORD.
    *
-   * @generated from field: thalweg.v1.Encoding key_encoding = 17;
+   * @generated from field: thalweg.v1.RecordsToEncode records_to_encode = 17;
    */
-  keyEncoding?: Encoding | undefined;
-
-  /**
-   * The same for the values.
-   *
-   * @generated from field: thalweg.v1.Encoding value_encoding = 18;
-   */
-  valueEncoding?: Encoding | undefined;
+  recordsToEncode?: RecordsToEncode | undefined;
 };
 
 /**
@@ -178,6 +171,41 @@ export type ProduceRequest = Message<"thalweg.v1.ProduceRequest"> & {
  */
 export const ProduceRequestSchema: GenMessage<ProduceRequest> = /*@__PURE__*/
   messageDesc(file_thalweg_v1_producer, 0);
+
+/**
+ * Plain records, with the schemas of their keys and values.
+ *
+ * @generated from message thalweg.v1.RecordsToEncode
+ */
+export type RecordsToEncode = Message<"thalweg.v1.RecordsToEncode"> & {
+  /**
+   * The records, in order.
+   *
+   * @generated from field: repeated thalweg.v1.Record records = 1;
+   */
+  records: Record[];
+
+  /**
+   * The schema and the form of the keys. Equal keys get equal bytes. Absent: they are stored as they are sent.
+   *
+   * @generated from field: thalweg.v1.Encoding key_encoding = 2;
+   */
+  keyEncoding?: Encoding | undefined;
+
+  /**
+   * The schema and the form of the values. Absent: they are stored as they are sent.
+   *
+   * @generated from field: thalweg.v1.Encoding value_encoding = 3;
+   */
+  valueEncoding?: Encoding | undefined;
+};
+
+/**
+ * Describes the message thalweg.v1.RecordsToEncode.
+ * Use `create(RecordsToEncodeSchema)` to create a new message.
+ */
+export const RecordsToEncodeSchema: GenMessage<RecordsToEncode> = /*@__PURE__*/
+  messageDesc(file_thalweg_v1_producer, 1);
 
 /**
  * When records are due. Without `due`, each record has its own values in the headers `thalweg-delay` (milliseconds, or
@@ -234,7 +262,7 @@ export type Delay = Message<"thalweg.v1.Delay"> & {
  * Use `create(DelaySchema)` to create a new message.
  */
 export const DelaySchema: GenMessage<Delay> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 1);
+  messageDesc(file_thalweg_v1_producer, 2);
 
 /**
  * Identifies plain records of an idempotent producer.
@@ -272,7 +300,7 @@ export type ProducerSequence = Message<"thalweg.v1.ProducerSequence"> & {
  * Use `create(ProducerSequenceSchema)` to create a new message.
  */
 export const ProducerSequenceSchema: GenMessage<ProducerSequence> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 2);
+  messageDesc(file_thalweg_v1_producer, 3);
 
 /**
  * The result of a write.
@@ -309,7 +337,7 @@ export type ProduceResponse = Message<"thalweg.v1.ProduceResponse"> & {
  * Use `create(ProduceResponseSchema)` to create a new message.
  */
 export const ProduceResponseSchema: GenMessage<ProduceResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 3);
+  messageDesc(file_thalweg_v1_producer, 4);
 
 /**
  * The result for one partition.
@@ -398,7 +426,7 @@ export type ProduceResult = Message<"thalweg.v1.ProduceResult"> & {
  * Use `create(ProduceResultSchema)` to create a new message.
  */
 export const ProduceResultSchema: GenMessage<ProduceResult> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 4);
+  messageDesc(file_thalweg_v1_producer, 5);
 
 /**
  * A record whose message id the partition has already.
@@ -426,7 +454,7 @@ export type Repeat = Message<"thalweg.v1.Repeat"> & {
  * Use `create(RepeatSchema)` to create a new message.
  */
 export const RepeatSchema: GenMessage<Repeat> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 5);
+  messageDesc(file_thalweg_v1_producer, 6);
 
 /**
  * How safely an acknowledged batch is stored.
@@ -461,7 +489,7 @@ export type Durability = Message<"thalweg.v1.Durability"> & {
  * Use `create(DurabilitySchema)` to create a new message.
  */
 export const DurabilitySchema: GenMessage<Durability> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 6);
+  messageDesc(file_thalweg_v1_producer, 7);
 
 /**
  * The position of one record.
@@ -496,7 +524,7 @@ export type RecordPosition = Message<"thalweg.v1.RecordPosition"> & {
  * Use `create(RecordPositionSchema)` to create a new message.
  */
 export const RecordPositionSchema: GenMessage<RecordPosition> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 7);
+  messageDesc(file_thalweg_v1_producer, 8);
 
 /**
  * One request on a stream.
@@ -544,7 +572,7 @@ export type ProduceStreamRequest = Message<"thalweg.v1.ProduceStreamRequest"> & 
  * Use `create(ProduceStreamRequestSchema)` to create a new message.
  */
 export const ProduceStreamRequestSchema: GenMessage<ProduceStreamRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 8);
+  messageDesc(file_thalweg_v1_producer, 9);
 
 /**
  * The transaction to commit.
@@ -591,7 +619,7 @@ export type ProduceStreamCommit = Message<"thalweg.v1.ProduceStreamCommit"> & {
  * Use `create(ProduceStreamCommitSchema)` to create a new message.
  */
 export const ProduceStreamCommitSchema: GenMessage<ProduceStreamCommit> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 9);
+  messageDesc(file_thalweg_v1_producer, 10);
 
 /**
  * One message from the server.
@@ -628,7 +656,7 @@ export type ProduceStreamResponse = Message<"thalweg.v1.ProduceStreamResponse"> 
  * Use `create(ProduceStreamResponseSchema)` to create a new message.
  */
 export const ProduceStreamResponseSchema: GenMessage<ProduceStreamResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 10);
+  messageDesc(file_thalweg_v1_producer, 11);
 
 /**
  * The limits of this stream.
@@ -686,7 +714,7 @@ export type ProduceStreamOpened = Message<"thalweg.v1.ProduceStreamOpened"> & {
  * Use `create(ProduceStreamOpenedSchema)` to create a new message.
  */
 export const ProduceStreamOpenedSchema: GenMessage<ProduceStreamOpened> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 11);
+  messageDesc(file_thalweg_v1_producer, 12);
 
 /**
  * The answer to one request.
@@ -745,7 +773,7 @@ export type ProduceStreamAck = Message<"thalweg.v1.ProduceStreamAck"> & {
  * Use `create(ProduceStreamAckSchema)` to create a new message.
  */
 export const ProduceStreamAckSchema: GenMessage<ProduceStreamAck> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 12);
+  messageDesc(file_thalweg_v1_producer, 13);
 
 /**
  * Asks for a producer id and epoch.
@@ -791,7 +819,7 @@ export type InitProducerRequest = Message<"thalweg.v1.InitProducerRequest"> & {
  * Use `create(InitProducerRequestSchema)` to create a new message.
  */
 export const InitProducerRequestSchema: GenMessage<InitProducerRequest> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 13);
+  messageDesc(file_thalweg_v1_producer, 14);
 
 /**
  * A producer's identity.
@@ -819,7 +847,7 @@ export type InitProducerResponse = Message<"thalweg.v1.InitProducerResponse"> & 
  * Use `create(InitProducerResponseSchema)` to create a new message.
  */
 export const InitProducerResponseSchema: GenMessage<InitProducerResponse> = /*@__PURE__*/
-  messageDesc(file_thalweg_v1_producer, 14);
+  messageDesc(file_thalweg_v1_producer, 15);
 
 /**
  * The condition for the answer to a produce request.
@@ -887,7 +915,7 @@ export const ProducerService: GenService<{
   /**
    * Like Produce, but pipelined: the server appends the requests in the order in which they are sent, and
    * answers in the same order. The server's first message is `opened`. A failed request does not end the
-   * stream, unless it is larger than max_request_bytes, or its `key_encoding` or `value_encoding` fails.
+   * stream, unless it is larger than max_request_bytes, or its `records_to_encode` are refused.
    * When the client half-closes, the server answers the open requests and ends the stream with
    * OK.
    *

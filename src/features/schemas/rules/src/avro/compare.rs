@@ -83,24 +83,9 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Whether two types are compatible apart from their content.
     fn is_same_type(&mut self, reader: &Type, writer: &Type) -> Result<bool, ApiError> {
-        self.pairs.budget.spend(1)?;
-        Ok(match (&reader.kind, &writer.kind) {
-            (Kind::Long, Kind::Int)
-            | (Kind::Float, Kind::Int | Kind::Long)
-            | (Kind::Double, Kind::Int | Kind::Long | Kind::Float)
-            | (Kind::String, Kind::Bytes)
-            | (Kind::Bytes, Kind::String) => true,
-            (read, written) if discriminant(read) != discriminant(written) => false,
-            _ => match (&reader.name, &writer.name) {
-                (Some(read), Some(written)) if read.short() != written.short() => {
-                    self.pairs.budget.spend(read.aliases.len())?;
-                    read.aliases.contains(&written.full)
-                }
-                _ => true,
-            },
-        })
+        self.pairs.budget.spend(steps_of_comparison(reader))?;
+        Ok(is_same_type(reader, writer))
     }
 
     fn each_branch(&mut self, reader: TypeId, written: &[TypeId]) -> Result<Problems, ApiError> {
@@ -193,6 +178,29 @@ impl<'a> Comparison<'a> {
     }
 }
 
+/// Whether two types are compatible apart from their content.
+pub(super) fn is_same_type(reader: &Type, writer: &Type) -> bool {
+    match (&reader.kind, &writer.kind) {
+        (Kind::Long, Kind::Int)
+        | (Kind::Float, Kind::Int | Kind::Long)
+        | (Kind::Double, Kind::Int | Kind::Long | Kind::Float)
+        | (Kind::String, Kind::Bytes)
+        | (Kind::Bytes, Kind::String) => true,
+        (read, written) if discriminant(read) != discriminant(written) => false,
+        _ => match (&reader.name, &writer.name) {
+            (Some(read), Some(written)) => {
+                read.short() == written.short() || read.aliases.contains(&written.full)
+            }
+            _ => true,
+        },
+    }
+}
+
+/// The most steps that [`is_same_type`] takes.
+pub(super) fn steps_of_comparison(reader: &Type) -> usize {
+    1 + reader.name.as_ref().map_or(0, |name| name.aliases.len())
+}
+
 /// The writer's fields that a field of the reader can stand for.
 pub(super) fn sources<'w>(field: &Field, writer: &'w Record) -> Vec<&'w Field> {
     // A field that has not changed stands for itself, even if another field has the name of its alias.
@@ -203,7 +211,7 @@ pub(super) fn sources<'w>(field: &Field, writer: &'w Record) -> Vec<&'w Field> {
     names.into_iter().filter_map(|name| writer.field(name)).collect()
 }
 
-fn describe(of: &Type) -> String {
+pub(super) fn describe(of: &Type) -> String {
     match &of.name {
         Some(name) => format!("{} {}", of.kind.keyword(), name.full),
         None => of.kind.keyword().to_owned(),

@@ -1,9 +1,9 @@
 //! [`Codec`]: checks, decodes and encodes data in Avro's binary encoding.
 
-use super::binary::Reader;
+use super::binary::{Reader, write_bytes};
 use super::print::Definitions;
 use super::types::{Kind, ROOT, Types};
-use super::{build, digits, from_json, json_of, to_json};
+use super::{build, digits, from_json, json_of, resolve, to_json};
 use crate::data::{Fault, JsonOutput, Steps, Times, zigzag};
 use crate::parsed::Referenced;
 use std::io;
@@ -68,11 +68,29 @@ impl Codec {
     /// Appends the encoding of a JSON text.
     pub(crate) fn encode(&self, json: &str, steps: &mut Steps, out: &mut Vec<u8>) -> Result<(), Fault> {
         let encoded = from_json::encode(&self.types, json, steps)?;
-        let mut payload = &*encoded;
-        if self.is_raw() {
-            zigzag(&mut payload)?;
-        }
-        out.extend_from_slice(payload);
+        out.extend_from_slice(self.payload_of(&encoded)?);
         Ok(())
+    }
+
+    /// Turns the data of a writer's schema into data of this schema.
+    pub(crate) fn resolve(&self, writer: &Codec, data: &[u8], steps: &mut Steps) -> Result<Vec<u8>, Fault> {
+        writer.check(data, steps)?;
+        let mut with_length = Vec::new();
+        let data = if writer.is_raw() {
+            write_bytes(data, &mut with_length);
+            with_length.as_slice()
+        } else {
+            data
+        };
+        let resolved = resolve::resolve(&self.types, Reader { types: &writer.types, data }, steps)?;
+        Ok(self.payload_of(&resolved)?.to_vec())
+    }
+
+    /// The part of an encoded value that is stored.
+    fn payload_of<'d>(&self, mut encoded: &'d [u8]) -> Result<&'d [u8], Fault> {
+        if self.is_raw() {
+            zigzag(&mut encoded)?;
+        }
+        Ok(encoded)
     }
 }

@@ -10,6 +10,7 @@ mod fields;
 mod from_json;
 mod meaning;
 mod print;
+mod resolve;
 mod simple;
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,6 @@
 //! [`Codec`]: a schema of any format that is prepared for data.
 
-use super::framing::Framed;
+use super::framing::{Framed, Part};
 use super::validate::Rule;
 use super::{Fault, MAX_DEPTH, Steps, Times};
 use crate::parsed::{Referenced, without_marks};
@@ -48,7 +48,12 @@ impl Codec {
     }
 
     /// Checks that the data fits the schema, with no bytes left.
-    pub(super) fn check(&self, data: &Framed<'_>, rule: Rule, steps: &mut Steps) -> Result<(), Fault> {
+    pub(super) fn check(
+        &self,
+        (topic, rule): (&str, Rule),
+        (part, data): (Part, &Framed<'_>),
+        steps: &mut Steps,
+    ) -> Result<(), Fault> {
         match self {
             Codec::Avro(codec) => codec.check(data.payload(), steps),
             Codec::Protobuf(codec) => {
@@ -56,7 +61,7 @@ impl Codec {
                 let (message, payload) = indexed_message(codec, data, steps)?;
                 // With another strategy, the subject has the name of the message.
                 if rule.strategy == SubjectStrategy::Topic {
-                    codec.check_topic_message(message)?;
+                    codec.check_topic_message(message, topic, part)?;
                 }
                 codec.check(message, payload, steps)
             }
@@ -79,6 +84,32 @@ impl Codec {
                 Ok((codec.decode(message, payload, times, steps)?, Some(label)))
             }
             Codec::Json(_) => Ok((json::Codec::decode(data.payload(), steps)?, None)),
+        }
+    }
+
+    /// Like [`Self::decode`], in the form of a reader's schema if there is one.
+    pub(super) fn decode_as(
+        &self,
+        reader: Option<&avro::Codec>,
+        data: &Framed<'_>,
+        times: Times,
+        steps: &mut Steps,
+    ) -> Result<(String, Option<String>), Fault> {
+        let Some(reader) = reader else { return self.decode(data, times, steps) };
+        let payload = self.resolve(reader, data, steps)?;
+        Ok((reader.decode(&payload, times, steps)?, None))
+    }
+
+    /// The payload in the form of a reader's schema.
+    pub(super) fn resolve(
+        &self,
+        reader: &avro::Codec,
+        data: &Framed<'_>,
+        steps: &mut Steps,
+    ) -> Result<Vec<u8>, Fault> {
+        match self {
+            Codec::Avro(writer) => reader.resolve(writer, data.payload(), steps),
+            _ => Err(Fault::new("it is not Avro, but the reader's schema is")),
         }
     }
 

@@ -1,11 +1,19 @@
 //! Gives the keys and values of a read the form that its reader has asked for.
 
-use super::Times;
+use super::codec::Codec;
 use super::framing::{Framed, Part};
 use super::reader::{Missed, NO_SCHEMA, RecordReader};
-use crate::Rights;
+use super::{Fault, Steps, Times};
+use crate::{Rights, avro};
 use bytes::Bytes;
 use thalweg_proto::v1;
+
+/// The form that a reader has asked for.
+struct Wanted<'a> {
+    part: Part,
+    form: v1::DataForm,
+    decoding: &'a v1::Decoding,
+}
 
 impl RecordReader<'_> {
     /// The record with its key and its value in these forms, and with their schemas. Data that does not decode stays as
@@ -13,7 +21,7 @@ impl RecordReader<'_> {
     pub fn convert(
         &mut self,
         rights: &dyn Rights,
-        decoding: v1::Decoding,
+        decoding: &v1::Decoding,
         stored: &v1::Record,
     ) -> v1::Record {
         let mut record = stored.clone();
@@ -29,7 +37,7 @@ impl RecordReader<'_> {
             let schema = schema.get_or_insert_default();
             let converted = match Framed::of(part, data, stored.stored_headers()) {
                 Some(framed) => {
-                    self.convert_data(rights, (form, decoding.iso_times), (data, &framed), schema)
+                    self.convert_data(rights, Wanted { part, form, decoding }, (data, &framed), schema)
                 }
                 None => Err(format!("it {NO_SCHEMA}")),
             };
@@ -45,7 +53,7 @@ impl RecordReader<'_> {
     fn convert_data(
         &mut self,
         rights: &dyn Rights,
-        (form, iso_times): (v1::DataForm, bool),
+        wanted: Wanted<'_>,
         (data, framed): (&Bytes, &Framed<'_>),
         schema: &mut v1::DataSchema,
     ) -> Result<Bytes, String> {
@@ -54,22 +62,46 @@ impl RecordReader<'_> {
             format!("it {why}")
         })?;
         schema.id = id;
-        let converted = self.turn.run(framed.size, |steps| {
-            if form == v1::DataForm::Json {
-                let (json, message) = codec.decode(framed, Times::of_request(iso_times), steps)?;
-                // Other whitespace would make it another key.
-                let is_stored_as_json = codec.format() == v1::SchemaFormat::Json;
-                Ok((
-                    if is_stored_as_json { data.slice_ref(framed.payload()) } else { Bytes::from(json) },
-                    message,
-                ))
-            } else {
-                codec.payload(framed, steps).map(|(payload, message)| (data.slice_ref(payload), message))
-            }
-        });
+        let reader = self.reader_schemas.of(wanted.part);
+        let converted =
+            self.turn.run(framed.size, |steps| wanted.convert(&codec, reader, (data, framed), steps));
         let (converted, message) =
             converted.map_err(|fault| format!("{fault} (with the schema of id {id})"))?;
         schema.message = message.unwrap_or_default();
+        schema.set_form(wanted.form);
         Ok(converted)
+    }
+}
+
+impl Wanted<'_> {
+    /// The data in this form, and for Protobuf the name of its message.
+    fn convert(
+        &self,
+        writer: &Codec,
+        reader: Option<&avro::Codec>,
+        (data, framed): (&Bytes, &Framed<'_>),
+        steps: &mut Steps,
+    ) -> Result<(Bytes, Option<String>), Fault> {
+        if self.form == v1::DataForm::Json {
+            let times = Times::of_request(self.decoding.iso_times);
+            let (json, message) = writer.decode_as(reader, framed, times, steps)?;
+            // Other whitespace would make it another key.
+            if writer.format() == v1::SchemaFormat::Json {
+                return Ok((data.slice_ref(framed.payload()), message));
+            }
+            return Ok((json.into(), message));
+        }
+        if let Some(reader) = reader {
+            return Ok((writer.resolve(reader, framed, steps)?.into(), None));
+        }
+        if writer.format() == v1::SchemaFormat::Avro && !self.decoding.avro_as_written {
+            return Err(Fault::new(format!(
+                "it is Avro, which another version reads as other values; set decoding.{}_reader_schema to the text \
+                 of your schema",
+                self.part
+            )));
+        }
+        let (payload, message) = writer.payload(framed, steps)?;
+        Ok((data.slice_ref(payload), message))
     }
 }

@@ -4,7 +4,8 @@ use super::codec::{Codec, parse_message_label};
 use super::codecs::Codecs;
 use super::framing::prefix;
 use super::turn::Turn;
-use super::{Fault, Formats, MAX_JSON_BYTES, Steps};
+use super::{Fault, Formats, MAX_JSON_BYTES, Steps, Times};
+use crate::registry::has_keys;
 use crate::{Registry, Rights, shortened};
 use bytes::Bytes;
 use std::collections::HashMap;
@@ -35,6 +36,8 @@ struct Target {
     /// For Protobuf: the number of the message in the codec.
     message: usize,
     prefix: Vec<u8>,
+    /// Whether equal data must get equal bytes.
+    is_key: bool,
     /// How an error names the schema.
     label: String,
 }
@@ -104,6 +107,7 @@ impl Encoder<'_> {
             (id, format!("the schema with id {id}, from which it was decoded"))
         } else {
             let v1::SchemaVersion { id, version, .. } = self.requested_version()?;
+            self.check_keys_stay(version)?;
             self.response.id = id;
             self.response.version = version;
             (id, format!("version {version} of subject {:?}", self.request.subject))
@@ -121,18 +125,35 @@ impl Encoder<'_> {
             _ if self.request.message.is_empty() => (0, prefix(id, None)),
             _ => return Err(ApiError::invalid("message", "only a schema in Protobuf has messages")),
         };
-        Ok(Target { codec, message, prefix, label })
+        let is_key = self.request.for_keys || has_keys(&self.request.subject);
+        Ok(Target { codec, message, prefix, is_key, label })
+    }
+
+    /// Refuses a version that would move keys without the writer's choice. The registry guards the subjects `TOPIC-key`
+    /// when a version is added, but it cannot know that another subject has keys.
+    fn check_keys_stay(&self, version: i32) -> Result<(), ApiError> {
+        let v1::EncodeValuesRequest { subject, for_keys, .. } = self.request;
+        if !for_keys || version == 1 || self.names_version() || has_keys(subject) {
+            return Ok(());
+        }
+        let why = format!(
+            "subject {subject:?} has had several versions, and each puts a key into another partition; name the version \
+             of the topic's keys (--key-schema-version on the command line, key_schema_version over HTTP)"
+        );
+        Err(ApiError::invalid("version", why))
+    }
+
+    fn names_version(&self) -> bool {
+        self.request.version.is_some_and(|version| version >= 0)
     }
 
     /// A payload does not tell its type, and can fit another one by chance.
     fn check_type_is_named(&self, codec: &Codec) -> Result<(), ApiError> {
         match codec {
-            Codec::Avro(_) if self.request.version.is_none_or(|version| version < 0) => {
-                Err(ApiError::invalid(
-                    "version",
-                    "an Avro payload needs the version with which it was written; RegisterSchema and FindSchema return it",
-                ))
-            }
+            Codec::Avro(_) if !self.names_version() => Err(ApiError::invalid(
+                "version",
+                "an Avro payload needs the version with which it was written; RegisterSchema and FindSchema return it",
+            )),
             Codec::Protobuf(file) if self.request.message.is_empty() && !file.has_one_message() => Err(
                 ApiError::invalid("message", "the schema has several messages; name that of the payloads"),
             ),
@@ -238,7 +259,15 @@ impl Target {
             Codec::Protobuf(codec) => codec.check(self.message, payload, steps)?,
             Codec::Json(_) => return self.encode(payload, steps),
         }
-        Ok([&self.prefix, payload].concat().into())
+        // A library can write a key's maps and fields in any order. The encoding of JSON has only one.
+        let json = match &*self.codec {
+            Codec::Avro(codec) if self.is_key => codec.decode(payload, Times::Plain, steps)?,
+            Codec::Protobuf(codec) if self.is_key => {
+                codec.decode(self.message, payload, Times::Plain, steps)?
+            }
+            _ => return Ok([&self.prefix, payload].concat().into()),
+        };
+        self.encode(json.as_bytes(), steps)
     }
 
     fn encode(&self, json: &[u8], steps: &mut Steps) -> Result<Bytes, Fault> {
@@ -250,7 +279,11 @@ impl Target {
             Codec::Protobuf(codec) => codec.encode(self.message, text, steps, &mut out)?,
             Codec::Json(codec) => {
                 codec.check(text.as_bytes(), Formats::Ignored, steps)?;
-                out.extend_from_slice(text.trim().as_bytes());
+                if self.is_key {
+                    out.extend_from_slice(codec.key(text.as_bytes())?.as_bytes());
+                } else {
+                    out.extend_from_slice(text.trim().as_bytes());
+                }
             }
         }
         if out.len() > MAX_JSON_BYTES { Err(Fault::new("it is too large")) } else { Ok(out.into()) }

@@ -9,6 +9,7 @@ mod framing;
 mod integer;
 mod members;
 mod reader;
+mod reader_schemas;
 mod subjects;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ pub(crate) use framing::{varint, zigzag};
 pub(crate) use integer::parse_integer;
 pub(crate) use members::{Members, members};
 pub use reader::{Missed, RecordReader};
+pub use reader_schemas::ReaderSchemas;
 pub use subjects::subjects_of_topic;
 pub use validate::{Refusal, Rule};
 

@@ -4,6 +4,7 @@ use super::Times;
 use super::codec::Codec;
 use super::codecs::Codecs;
 use super::framing::{Framed, Part, SchemaName, guid_text};
+use super::reader_schemas::ReaderSchemas;
 use super::turn::Turn;
 use super::validate::Validation;
 use crate::{Registry, Rights};
@@ -34,6 +35,7 @@ pub struct RecordReader<'a> {
     pub(super) turn: Turn,
     pub(super) missed: Missed,
     pub(super) validation: Validation,
+    pub(super) reader_schemas: ReaderSchemas,
     /// The schemas for decoding, or why they cannot be used.
     readable: HashMap<SchemaName, Result<(i32, Arc<Codec>), String>>,
 }
@@ -52,6 +54,7 @@ impl<'a> RecordReader<'a> {
             turn: Turn::default(),
             missed: Missed::Nothing,
             validation: Validation::default(),
+            reader_schemas: ReaderSchemas::default(),
             readable: HashMap::new(),
         }
     }
@@ -59,6 +62,11 @@ impl<'a> RecordReader<'a> {
     /// A reader that validates only as far as it can in a few milliseconds. It parses no schema.
     pub fn quick(registry: &'a Registry, codecs: &'a Codecs) -> RecordReader<'a> {
         RecordReader { validation: Validation::quick(), ..RecordReader::new(registry, codecs) }
+    }
+
+    /// Gives the data that is decoded from now on the form of these schemas.
+    pub fn read_as(&mut self, schemas: ReaderSchemas) {
+        self.reader_schemas = schemas;
     }
 
     /// Whether a newer state of the registry could have given another result.
@@ -130,7 +138,7 @@ impl<'a> RecordReader<'a> {
     ) -> v1::DecodedRecord {
         let mut decode = |part, data: &'d [u8]| {
             let framed = Framed::of(part, data, headers())?;
-            let decoded = self.decode_part(rights, times, &framed);
+            let decoded = self.decode_part(rights, times, part, &framed);
             if decoded.format == 0 {
                 self.missed =
                     self.missed.max(if part == Part::Key { Missed::PerhapsSchema } else { Missed::Schema });
@@ -144,7 +152,13 @@ impl<'a> RecordReader<'a> {
         }
     }
 
-    fn decode_part(&mut self, rights: &dyn Rights, times: Times, framed: &Framed<'_>) -> v1::DecodedData {
+    fn decode_part(
+        &mut self,
+        rights: &dyn Rights,
+        times: Times,
+        part: Part,
+        framed: &Framed<'_>,
+    ) -> v1::DecodedData {
         let name = framed.schema;
         let (id, codec) = match self.readable(rights, name) {
             Ok(found) => found,
@@ -155,7 +169,8 @@ impl<'a> RecordReader<'a> {
         };
         let known =
             v1::DecodedData { schema_id: Some(id), format: codec.format().into(), ..Default::default() };
-        match self.turn.run(framed.size, |steps| codec.decode(framed, times, steps)) {
+        let reader = self.reader_schemas.of(part);
+        match self.turn.run(framed.size, |steps| codec.decode_as(reader, framed, times, steps)) {
             Ok((json, message)) => v1::DecodedData {
                 json,
                 schema_guid: self.registry.stored(id).map(|stored| stored.guid.clone()).unwrap_or_default(),

@@ -2,6 +2,7 @@
 
 mod copies;
 mod fields;
+mod forms;
 mod validation;
 
 use super::{Codecs, Encoder, Part, RecordReader, Refusal, Rule, Times};

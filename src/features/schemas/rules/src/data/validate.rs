@@ -80,7 +80,7 @@ impl RecordReader<'_> {
         let checked = match Framed::of(part, data, headers) {
             Some(framed) => self.check_framed(topic, rule, part, &framed),
             None => Err(Refusal::Invalid(format!(
-                "{NO_SCHEMA}; use a serializer for schemas, or let the broker add the id: with {part}_encoding over \
+                "{NO_SCHEMA}; use a serializer for schemas, or let the broker add the id: with records_to_encode over \
                  gRPC, or with the options to encode of HTTP and `thalweg produce`"
             ))),
         };
@@ -119,7 +119,7 @@ impl RecordReader<'_> {
         if self.validation.quick_steps.is_some() && matches!(**codec, Codec::Json(_)) {
             return Err(Refusal::NeedsTime);
         }
-        self.with_steps(data, |steps| codec.check(data, rule, steps))
+        self.with_steps(data, |steps| codec.check((topic, rule), (part, data), steps))
             .map_err(|fault| Refusal::Invalid(format!("does not fit the schema with id {id}: {fault}")))
     }
 

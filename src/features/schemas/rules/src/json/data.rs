@@ -1,5 +1,6 @@
 //! [`Codec`]: records with a JSON Schema.
 
+use super::key::KeyOrder;
 use super::value::{Json, checked_text};
 use super::{Types, graph_of, read, validate};
 use crate::data::{Fault, Formats, JsonOutput, Steps};
@@ -20,6 +21,7 @@ const BYTES_OF_STEP: usize = 4;
 pub(crate) struct Codec {
     types: Box<Types>,
     title: Option<String>,
+    key_order: KeyOrder,
 }
 
 impl Codec {
@@ -30,7 +32,8 @@ impl Codec {
     ) -> Result<Codec, ApiError> {
         let schema = read(text)?;
         let (types, _) = graph_of(&schema, text.len(), referenced, revision)?;
-        Ok(Codec { types: Box::new(types), title: schema.text_of("title").map(str::to_owned) })
+        let title = schema.text_of("title").map(str::to_owned);
+        Ok(Codec { types: Box::new(types), title, key_order: KeyOrder::of(text) })
     }
 
     /// The name by which serializers choose a subject: the `title`.
@@ -56,6 +59,13 @@ impl Codec {
         steps.spend(allowed - own.left())?;
         steps.is_exceeded |= own.is_exceeded;
         result
+    }
+
+    /// The text that all equal keys have. The data must have passed [`Self::check`].
+    pub(crate) fn key(&self, data: &[u8]) -> Result<String, Fault> {
+        let mut text = String::new();
+        self.key_order.print(&Json::of_record(data)?, &mut text);
+        Ok(text)
     }
 
     /// The data without white space. It is not checked against the schema.

@@ -8,6 +8,7 @@ mod dialect;
 mod documents;
 mod formats;
 mod graph;
+mod key;
 mod number;
 mod pattern;
 #[cfg(test)]

@@ -52,7 +52,7 @@ impl Decimal {
     }
 }
 
-/// Normal forms of schemas have this text, and their hashes are stored. So it must not change.
+/// Keys and the normal forms of schemas have this text, and the hashes of both count. So it must not change.
 impl fmt::Display for Decimal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Exact { is_negative, ref digits, point } = self.0;

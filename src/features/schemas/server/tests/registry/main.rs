@@ -215,7 +215,7 @@ async fn json_is_encoded_and_decoded() {
     let (encoded, _) = cluster.schemas.encode_values(&client(), request).await.unwrap();
     assert_eq!(encoded.values, [VALID.as_bytes()]);
 
-    let request = v1::DecodeRecordsRequest { records: records(&[VALID]), iso_times: false };
+    let request = v1::DecodeRecordsRequest { records: records(&[VALID]), ..Default::default() };
     let (decoded, _) = cluster.schemas.decode_records(&client(), request).await.unwrap();
     assert_eq!(decoded.records[0].value.as_ref().unwrap().json, json);
 }

@@ -13,10 +13,16 @@ use serde_json::value::RawValue;
 /// The most bytes of an encoded value. Defaults can make it much longer than its JSON.
 const MAX_ENCODED_BYTES: usize = 2 * MAX_JSON_BYTES;
 
+/// The encoding of a field's default.
+pub(super) fn encode_default(types: &Types, field: &Field, steps: &mut Steps) -> Result<Vec<u8>, Fault> {
+    let mut writer = Writer::new(types, steps);
+    writer.default(field, 0)?;
+    Ok(writer.out)
+}
+
 /// If the schema is a string, the text needs no quotes.
 pub(super) fn encode(types: &Types, text: &str, steps: &mut Steps) -> Result<Vec<u8>, Fault> {
-    let mut writer =
-        Writer { types, steps, source: JsonOrigin::Writer, fitted: 0, is_refused: false, out: Vec::new() };
+    let mut writer = Writer::new(types, steps);
     let json = serde_json::from_str::<&RawValue>(text).map(RawValue::get);
     let is_quoted = json.as_ref().is_ok_and(|json| json.starts_with('"'));
     if matches!(types[ROOT].kind, Kind::String) && !is_quoted {
@@ -24,7 +30,22 @@ pub(super) fn encode(types: &Types, text: &str, steps: &mut Steps) -> Result<Vec
     } else {
         writer.value(ROOT, json.map_err(|error| Fault::new(format!("it is not JSON: {error}")))?, 0)?;
     }
+    if writer.signs.has_base64 && writer.signs.names_only_branch {
+        return Err(Fault::new(
+            "it names the type of a nullable value, as Avro's own JSON does, so its bytes may be characters instead of \
+             base64; write nullable values without their type, and bytes in base64",
+        ));
+    }
     Ok(writer.out)
+}
+
+/// What tells that a text can be Avro's own JSON, and would then be stored as another value. There, "abcd" is four bytes.
+#[derive(Debug, Clone, Copy, Default)]
+struct Signs {
+    /// A union names its only branch besides null. Avro's own JSON always does that, and decoding never does.
+    names_only_branch: bool,
+    /// A text was read as base64 for the type `bytes`. No text fits a `fixed` type in both ways.
+    has_base64: bool,
 }
 
 struct Writer<'a> {
@@ -33,12 +54,25 @@ struct Writer<'a> {
     source: JsonOrigin,
     /// How many of the writer's values have fitted their types. It tells how far a branch of a union has come.
     fitted: usize,
+    signs: Signs,
     /// Whether a part is ambiguous or over a limit. That is no reason for a union around it to choose another branch.
     is_refused: bool,
     out: Vec<u8>,
 }
 
-impl Writer<'_> {
+impl<'a> Writer<'a> {
+    fn new(types: &'a Types, steps: &'a mut Steps) -> Self {
+        Writer {
+            types,
+            steps,
+            source: JsonOrigin::Writer,
+            fitted: 0,
+            signs: Signs::default(),
+            is_refused: false,
+            out: Vec::new(),
+        }
+    }
+
     fn value(&mut self, id: TypeId, json: &str, depth: usize) -> Result<(), Fault> {
         // Each level reads the text again, and so does each branch of a union.
         self.steps.spend(4 + json.len() / 8)?;
@@ -64,7 +98,11 @@ impl Writer<'_> {
         let start = self.out.len();
         simple::encode(of, json, self.source, &mut self.out)
             .ok_or_else(|| unexpected(&expected(of), json))?;
-        self.fitted += usize::from(self.source == JsonOrigin::Writer);
+        if self.source == JsonOrigin::Writer {
+            self.fitted += 1;
+            self.signs.has_base64 |=
+                matches!(of.kind, Kind::Bytes) && json.starts_with('"') && json != r#""""#;
+        }
         // A short number can be a long decimal.
         self.steps.spend((self.out.len() - start) / 4)
     }

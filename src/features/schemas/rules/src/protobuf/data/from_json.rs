@@ -151,7 +151,11 @@ impl Parser<'_> {
         let of_value = &entry.fields[1];
         let key = if of_key.kind == Kind::String { name.into() } else { scalars::parse(of_key, name)? };
         let value = self.value(of_value, json, depth)?;
-        Ok((Key::of(of_key, &key)?, [with_key(of_key, &key), with_key(of_value, &value)].concat()))
+        // Google's libraries write both fields of an entry, even with their default values.
+        let mut out = Vec::new();
+        put(of_key.number, of_key.wire_type, &key, &mut out);
+        put(of_value.number, of_value.wire_type, &value, &mut out);
+        Ok((Key::of(of_key, &key)?, out))
     }
 
     fn any(&mut self, any: &Message, mut object: Members<'_>, depth: usize) -> Result<Vec<u8>, Fault> {

@@ -1,0 +1,100 @@
+//! The one form of equal keys, and the form of a reader's schema.
+
+use super::{Avro, Json, Prefix, Protobuf, SchemaFormat, Topic, assert_names, framed};
+use crate::data::{Encoder, ReaderSchemas, RecordReader};
+use thalweg_proto::v1::{self, DataForm};
+
+const OLD: &str = r#"{"type":"record","name":"R","fields":[
+    {"name":"cents","type":"int"},{"name":"gone","type":"string"},{"name":"grams","type":"int"}]}"#;
+const NEW: &str = r#"{"type":"record","name":"R","fields":[{"name":"grams","type":"long"},
+    {"name":"price","type":["null","int"],"aliases":["cents"]},{"name":"note","type":"string","default":"-"}]}"#;
+
+/// The key that the broker stores for a payload, without the schema's id.
+fn stored_key(format: SchemaFormat, schema: &str, payload: &[u8]) -> Vec<u8> {
+    let mut topic = Topic::default();
+    topic.register("t-key", format, schema, &[]);
+    let request = v1::EncodeValuesRequest {
+        subject: "t-key".into(),
+        version: Some(1),
+        payloads: vec![payload.to_vec().into()],
+        ..Default::default()
+    };
+    Encoder::serve(&topic.0, &topic.1, &request, &Prefix("")).unwrap().values[0][5..].to_vec()
+}
+
+/// The value that a read returns for a payload.
+fn read(topic: &Topic, decoding: &v1::Decoding, payload: &[u8]) -> Result<Vec<u8>, String> {
+    let mut reader = RecordReader::new(&topic.0, &topic.1);
+    reader.read_as(ReaderSchemas::parse("", &decoding.value_reader_schema).map_err(|error| error.message)?);
+    let stored = v1::Record { value: Some(framed(payload).into()), ..Default::default() };
+    let record = reader.convert(&Prefix(""), decoding, &stored);
+    let schema = record.value_schema.unwrap();
+    if schema.form == decoding.value {
+        return Ok(record.value.unwrap().into());
+    }
+    assert_eq!(record.value, stored.value);
+    Err(schema.problem)
+}
+
+fn decoding(form: DataForm, reader: &str) -> v1::Decoding {
+    v1::Decoding { value: form.into(), value_reader_schema: reader.into(), ..Default::default() }
+}
+
+#[test]
+fn equal_keys_in_json_have_one_text_with_the_order_of_the_schema() {
+    let schema =
+        r#"{"properties":{"shop":{"properties":{"z":{},"id":{}}},"id":{},"type":{}},"type":"object"}"#;
+    let expected = r#"{"shop":{"id":1,"z":"ü/\n"},"id":100,"type":-0.5,"a":[0,1e30,15e-31],"b":null}"#;
+    let other = r#" { "b": null, "a": [-0.0, 1000E27, 1.5e-30], "type": -5e-1, "id": 1.0e2,
+        "shop": {"z": "\u00fc\/\u000a", "\u0069d": 1.0} }"#;
+    for key in [expected, other] {
+        assert_eq!(String::from_utf8(stored_key(Json, schema, key.as_bytes())).unwrap(), expected);
+    }
+    assert_eq!(Topic::of(Json, schema).encode(other).unwrap(), framed(other.trim().as_bytes()));
+}
+
+#[test]
+fn equal_keys_in_avro_and_protobuf_have_one_payload() {
+    let map = r#"{"type":"map","values":"int"}"#;
+    // The second one has two blocks, of which one tells its size.
+    for key in [&b"\x04\x02a\x02\x02b\x04\0"[..], b"\x01\x06\x02b\x04\x02\x02a\x02\0"] {
+        assert_eq!(stored_key(Avro, map, key), b"\x04\x02a\x02\x02b\x04\0");
+    }
+    let file =
+        r#"syntax = "proto3"; message K { int32 id = 1; map<int32, int32> parts = 2; int32 zero = 3; }"#;
+    let expected = b"\x08\x07\x12\x04\x08\x01\x10\0\x12\x04\x08\x02\x10\x05";
+    for key in [&expected[..], b"\x18\0\x12\x04\x10\x05\x08\x02\x12\x02\x08\x01\x08\x07"] {
+        assert_eq!(stored_key(Protobuf, file, key)[1..], *expected);
+    }
+}
+
+#[test]
+fn an_avro_payload_gets_the_form_of_its_reader_and_needs_one() {
+    let topic = Topic::of(Avro, OLD);
+    let written = b"\x02\x02x\x04";
+    assert_eq!(read(&topic, &decoding(DataForm::Payload, NEW), written).unwrap(), b"\x04\x02\x02\x02-");
+    let json = read(&topic, &decoding(DataForm::Json, NEW), written).unwrap();
+    assert_eq!(json, br#"{"grams":2,"price":1,"note":"-"}"#);
+
+    let without_reader = decoding(DataForm::Payload, "");
+    assert_names(read(&topic, &without_reader, written), "value_reader_schema");
+    let as_written = v1::Decoding { avro_as_written: true, ..without_reader };
+    assert_eq!(read(&topic, &as_written, written).unwrap(), written);
+}
+
+#[test]
+fn a_reader_refuses_what_it_cannot_read() {
+    let as_old = decoding(DataForm::Payload, OLD);
+    assert_names(read(&Topic::of(Avro, NEW), &as_old, b"\x04\0\0"), "field cents: it is missing");
+    assert_names(read(&Topic::of(Avro, OLD), &as_old, b"\x02\x02x"), "ends too early");
+    assert_names(read(&Topic::of(Json, "{}"), &as_old, b"{}"), "not Avro");
+    assert_names(read(&Topic::of(Avro, OLD), &decoding(DataForm::Json, "R"), b""), "must be Avro");
+}
+
+#[test]
+fn a_schema_that_is_only_bytes_resolves_without_a_length() {
+    let as_text = decoding(DataForm::Json, r#""string""#);
+    assert_eq!(read(&Topic::of(Avro, r#""bytes""#), &as_text, b"ab").unwrap(), br#""ab""#);
+    let as_bytes = decoding(DataForm::Json, r#""bytes""#);
+    assert_eq!(read(&Topic::of(Avro, r#""string""#), &as_bytes, b"\x04ab").unwrap(), br#""YWI=""#);
+}
