@@ -58,6 +58,8 @@ type schemaKey struct {
 	subject, format, text, references string
 	message                           protoreflect.MessageDescriptor
 	name                              string
+	// hasKeys is set for writing the keys of records.
+	hasKeys bool
 }
 
 func keyOf(schema *Schema) (key schemaKey) {
@@ -100,11 +102,21 @@ type schemaCache struct {
 //
 // Nil and nil pointers stay null. A value that does not fit fails with INVALID_RECORD. See also [ClientOptions].
 func (c *Client) Encode(ctx context.Context, subject string, value any, schema *Schema) ([]byte, error) {
+	return c.encodeData(ctx, subject, value, schema, strings.HasSuffix(subject, "-key"))
+}
+
+// EncodeKey is [Client.Encode] for a key, so equal ones get equal bytes. Encode does that if the subject ends in "-key".
+func (c *Client) EncodeKey(ctx context.Context, subject string, key any, schema *Schema) ([]byte, error) {
+	return c.encodeData(ctx, subject, key, schema, true)
+}
+
+func (c *Client) encodeData(ctx context.Context, subject string, value any, schema *Schema, isKey bool) ([]byte, error) {
 	if v := reflect.ValueOf(value); value == nil || v.Kind() == reflect.Pointer && v.IsNil() {
 		return nil, nil
 	}
 	key := keyOf(schema)
 	key.subject = subject
+	key.hasKeys = isKey
 	if message, ok := value.(proto.Message); ok && schema == nil {
 		key.message = message.ProtoReflect().Descriptor()
 	}
@@ -250,31 +262,40 @@ func (c *Client) loadEncoder(entry *schemaEntry, key schemaKey, schema *Schema) 
 		entry.prefix = append(entry.prefix, indexes[string(key.message.FullName())][0]...)
 		// Equal keys must have equal bytes.
 		options := proto.MarshalOptions{Deterministic: true}
-		entry.encode = func(value any) ([]byte, error) { return options.Marshal(value.(proto.Message)) }
+		entry.encode = func(value any) ([]byte, error) {
+			payload, err := options.Marshal(value.(proto.Message))
+			if key.hasKeys {
+				sortFields(payload, key.message)
+			}
+			return payload, err
+		}
 	case format == pb.SchemaFormat_SCHEMA_FORMAT_PROTOBUF:
 		return &Error{Code: "INVALID_REQUEST", Message: "subject " + key.subject + " has Protobuf, so the value must be a message"}
 	case format != pb.SchemaFormat_SCHEMA_FORMAT_JSON:
 		return c.compile(entry, c.avro, version.Schema)
 	default:
-		return c.loadJSONEncoder(entry, key.subject, version.Schema)
+		return c.loadJSONEncoder(entry, key, version.Schema)
 	}
 	return nil
 }
 
 // loadJSONEncoder uses the client's JSON codec, if there is one that can use the schema.
-func (c *Client) loadJSONEncoder(entry *schemaEntry, subject string, schema *pb.Schema) *Error {
+func (c *Client) loadJSONEncoder(entry *schemaEntry, key schemaKey, schema *pb.Schema) *Error {
 	encode := json.Marshal
 	if c.json != nil {
 		switch err := c.compile(entry, c.json, schema); {
 		case err == nil:
 			encode = entry.encode
 		case err.Code == "INVALID_SCHEMA":
-			c.log.Warn("JSON values are sent unchecked", "subject", subject, "error", err)
+			c.log.Warn("JSON values are sent unchecked", "subject", key.subject, "error", err)
 		default:
 			return err
 		}
 	}
 	entry.encode = refusingInvalidText(encode)
+	if key.hasKeys {
+		entry.encode = keyOrderOf(schema.Text).rewriting(entry.encode)
+	}
 	return nil
 }
 

@@ -80,6 +80,16 @@ class Avro(unittest.TestCase):
         self.assertEqual(found, [{"days": [date(1970, 1, 2)]}] * 2)
         self.assertIsNot(found[0]["days"], found[1]["days"])
 
+    def test_a_reader_that_does_not_fit_names_the_two_types(self) -> None:
+        for writer, value, reader, message in [
+            ("long", 1, "int", "long cannot be read as int"),
+            (["null", "string"], None, "string", "union [null, string] cannot be read as string"),
+            (record("Cat"), {}, record("Dog"), "record Cat cannot be read as record Dog"),
+        ]:
+            with self.assertRaises(ValueError) as refusal:
+                resolved(writer, value, reader)
+            self.assertEqual(str(refusal.exception), f"the writer's {message}")
+
     def test_a_type_is_resolved_also_where_it_is_only_named(self) -> None:
         def pair(first: str, second: str, kind: object) -> object:
             inner = record("Inner", {"name": "at", "type": kind})

@@ -7,8 +7,11 @@ import sys
 import unittest
 import uuid
 from datetime import timedelta
+from decimal import Decimal
+from pathlib import Path
 from unittest.mock import patch
 
+from google.protobuf import json_format, message_factory
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from google.protobuf.wrappers_pb2 import DoubleValue, FloatValue
 
@@ -18,10 +21,12 @@ from thalweg import Schema
 from thalweg._formats import avro, json_encoder, message_indexes, read_message
 from thalweg.testing import make_record
 from thalweg.v1.producer_pb2 import ProduceRequest, ProduceResponse
-from thalweg.v1.schema_pb2 import GetSchemaVersionRequest
+from thalweg.v1.schema_pb2 import EncodeValuesRequest, GetSchemaVersionRequest
 from thalweg.v1.schema_pb2_grpc import SchemaServiceStub
 
 ADDRESS = os.environ["THALWEG_BOOTSTRAP"]
+# Keys that writers could give several forms. A schema in Protobuf is the JSON of its file's descriptor.
+EQUAL_KEYS = Path(__file__).parents[3] / "tests/schemas/equal-keys.json"
 # The name and the text of a schema, and a list that uses it.
 WITH_REFERENCE = {
     "avro": (
@@ -122,6 +127,26 @@ class Schemas(unittest.IsolatedAsyncioTestCase):
             self.assertRaisesRegex(
                 thalweg.Error, "UNSUPPORTED", client.encode, self.subject, 1, Schema("avro", '"int"')
             )
+
+    async def test_a_key_has_the_bytes_that_the_broker_gives_it(self) -> None:
+        decimal = '{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}'
+        keys = [("-1.28", Decimal("-1.28"), Schema("avro", decimal))]
+        for case in json.loads(EQUAL_KEYS.read_text()):
+            if case["format"] == "protobuf":
+                file = json_format.Parse(case["schema"], FileDescriptorProto())
+                message = message_factory.GetMessages([file])["K"]()
+                keys.append((case["key"], json_format.Parse(case["key"], message), None))
+            else:
+                keys.append((case["key"], json.loads(case["key"]), Schema(case["format"], case["schema"])))
+        for text, key, schema in keys:
+            subject = uuid.uuid4().hex
+            found = [
+                self.client.encode(f"{subject}-key", key, schema),
+                self.client.encode(subject, key, schema, key=True),
+            ]
+            request = EncodeValuesRequest(subject=f"{subject}-key", json=[text.encode()])
+            [expected] = self.client.stub(SchemaServiceStub).EncodeValues(request).values
+            self.assertEqual(found, [expected, expected])
 
     async def test_indexes_name_nested_messages(self):
         nested = [{"name": "E", "options": {"map_entry": True}}, {"name": "C"}]

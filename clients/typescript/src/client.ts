@@ -88,7 +88,19 @@ export class Client {
     type: Type,
   ): Promise<Buffer | null>;
   encode(subject: string, value: unknown, schema?: Schema | DescMessage): Promise<Buffer | null> {
-    return this.#schemas.encode(subject, value, schema);
+    return this.#schemas.encode(subject, value, schema, subject.endsWith("-key"));
+  }
+
+  /** Like `encode`, for a key, so equal ones get equal bytes. `encode` does that if the subject ends in `-key`. */
+  encodeKey(subject: string, key: unknown, schema?: Schema): Promise<Buffer | null>;
+  /** Encodes a key that is a Protobuf message. */
+  encodeKey<Type extends DescMessage>(
+    subject: string,
+    key: MessageInitShape<Type> | null,
+    type: Type,
+  ): Promise<Buffer | null>;
+  encodeKey(subject: string, key: unknown, schema?: Schema | DescMessage): Promise<Buffer | null> {
+    return this.#schemas.encode(subject, key, schema, true);
   }
 
   /**

@@ -3,6 +3,7 @@
 import { isUtf8 } from "node:buffer";
 import type { Schema, Type } from "avsc";
 import { checkMeaning, hasAmbiguousDecimal, noteLogicalType } from "./avro-logical.js";
+import { byBytes } from "./schema-keys.js";
 
 /** The cursor of avsc. It moves past the end of a buffer that is too short. */
 interface Tap {
@@ -13,6 +14,7 @@ interface Tap {
   readLong(): number;
   readString(): string | undefined;
   writeLong(value: number): void;
+  writeString(value: string): void;
 }
 type ErrorHook = (value: unknown, type: unknown) => void;
 type TypeHook = (schema: unknown, options: object) => Type | undefined;
@@ -59,9 +61,10 @@ function preferringSameBranch(base: unknown): ResolvingClass {
 
 /**
  * Returns the `typeHook` for avsc. If JavaScript cannot hold a stored value, its type reads the result of `unreadable`.
+ * With `hasKeys`, equal values get equal bytes.
  * @internal
  */
-export function exactTypes(avsc: typeof import("avsc"), unreadable: () => unknown): TypeHook {
+export function exactTypes(avsc: typeof import("avsc"), unreadable: () => unknown, hasKeys: boolean): TypeHook {
   const { types } = avsc;
   const keeping = (base: unknown): ResolvingClass => keepingMeaning(base, unreadable);
   /** avsc would write a number that is too large as infinity. */
@@ -99,6 +102,18 @@ export function exactTypes(avsc: typeof import("avsc"), unreadable: () => unknow
       return readMap(tap, () => this.valuesType._read(tap)) ?? unreadable();
     }
   }
+  /** avsc would write the entries in the order in which they were added. */
+  class SortedEntries extends Entries {
+    _write(tap: Tap, map: Record<string, unknown>): void {
+      const keys = Object.keys(map).sort(byBytes);
+      if (keys.length) tap.writeLong(keys.length);
+      for (const key of keys) {
+        tap.writeString(key);
+        this.valuesType._write(tap, map[key]);
+      }
+      tap.writeLong(0);
+    }
+  }
   const scalars = new Map<unknown, ResolvingClass>([
     ["int", keeping(types.IntType)],
     ["long", Long],
@@ -121,7 +136,7 @@ export function exactTypes(avsc: typeof import("avsc"), unreadable: () => unknow
     if (typeof schema === "string") return Scalar && new Scalar();
     refusePrototypeField(schema);
     const attributes = schema as Record<string, unknown>;
-    if (attributes.type === "map") return new Entries(schema as Schema, options);
+    if (attributes.type === "map") return new (hasKeys ? SortedEntries : Entries)(schema as Schema, options);
     const Class = scalars.get(attributes.type);
     const type = attributes.type === "fixed" ? new Fixed(schema, options) : Class && new Class();
     if (type) noteLogicalType(type, attributes);

@@ -59,13 +59,14 @@ interface AvroSchema {
   isBare: boolean;
 }
 
-async function parseAvro(text: string, references: References): Promise<AvroSchema> {
+async function parseAvro(text: string, references: References, hasKeys = false): Promise<AvroSchema> {
   const avsc = await optional<typeof import("avsc")>("avsc");
   if (!avsc) throw new ThalwegError("UNSUPPORTED", "Avro needs the package avsc; install it");
-  const typeHook = exactTypes(avsc, () => {
+  const unreadable = (): symbol => {
     isUnreadable = true;
     return UNREADABLE;
-  });
+  };
+  const typeHook = exactTypes(avsc, unreadable, hasKeys);
   const options = { registry: {}, omitRecordMethods: true, typeHook };
   let isLogical = false;
   const parse = (source: string): Type => {
@@ -91,9 +92,9 @@ function avroDecoder(writer: AvroSchema, { type, isLogical }: AvroSchema, resolv
   };
 }
 
-/** Returns the functions that write and read the values of an Avro schema. */
-export async function avro(text: string, references: References): Promise<[Encode, Decode]> {
-  const schema = await parseAvro(text, references);
+/** Returns the functions that write and read the values of an Avro schema. Equal keys get equal bytes. */
+export async function avro(text: string, references: References, hasKeys = false): Promise<[Encode, Decode]> {
+  const schema = await parseAvro(text, references, hasKeys);
   const { type, isLogical, isBare } = schema;
   const encode: Encode = (given) => {
     const value = isLogical ? toStored(type, given) : given;

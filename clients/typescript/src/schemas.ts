@@ -33,6 +33,7 @@ import {
   type Schema as Stored,
 } from "./gen/thalweg/v1/schema_pb.js";
 import type { ConsumerRecord } from "./record.js";
+import { jsonKeys, sortMaps } from "./schema-keys.js";
 
 const CACHE_ENTRIES = 1000;
 /** The registry knows the Protobuf files in these folders. */
@@ -85,10 +86,15 @@ export class Schemas {
   }
 
   /** See `Client.encode`. */
-  async encode(subject: string, value: unknown, schema?: Schema | DescMessage): Promise<Buffer | null> {
+  async encode(
+    subject: string,
+    value: unknown,
+    schema: Schema | DescMessage | undefined,
+    isKey: boolean,
+  ): Promise<Buffer | null> {
     if (value === null) return null;
-    const key = `${subject}\n${schema ? this.#keyOf(schema) : ""}`;
-    return (await this.#cached(key, () => this.#encoder(subject, schema)))(value);
+    const key = `${subject}\n${isKey} ${schema ? this.#keyOf(schema) : ""}`;
+    return (await this.#cached(key, () => this.#encoder(subject, schema, isKey)))(value);
   }
 
   /** See `Client.decode`. */
@@ -132,7 +138,11 @@ export class Schemas {
     return entry as Promise<Entry>;
   }
 
-  async #encoder(subject: string, schema?: Schema | DescMessage): Promise<(value: unknown) => Buffer> {
+  async #encoder(
+    subject: string,
+    schema: Schema | DescMessage | undefined,
+    isKey: boolean,
+  ): Promise<(value: unknown) => Buffer> {
     let version: SchemaVersion;
     let encode: Encode;
     let prefix = Buffer.alloc(5);
@@ -143,7 +153,9 @@ export class Schemas {
         const name = (value as { $typeName?: string }).$typeName ?? schema.typeName;
         if (typeof value !== "object" || name !== schema.typeName) throw new Error(`it is no ${schema.typeName}`);
         checkProtobuf(schema, value);
-        return toBinary(schema, create(schema, value as MessageInitShape<DescMessage>));
+        const payload = toBinary(schema, create(schema, value as MessageInitShape<DescMessage>));
+        if (isKey) sortMaps(schema, payload);
+        return payload;
       };
     } else {
       version = await (schema ? this.#register(subject, asMessage(schema)) : this.#version({ subject }));
@@ -155,8 +167,13 @@ export class Schemas {
         );
       }
       const used = this.#references(stored);
-      const isJson = stored.format === SchemaFormat.JSON;
-      encode = isJson ? await jsonEncoder(stored.text, used, this.#connection.log) : (await avro(stored.text, used))[0];
+      if (stored.format === SchemaFormat.JSON) {
+        const toPayload = await jsonEncoder(stored.text, used, this.#connection.log);
+        const asKey = isKey && jsonKeys(stored.text);
+        encode = asKey ? (value) => asKey(toPayload(value)) : toPayload;
+      } else {
+        [encode] = await avro(stored.text, used, isKey);
+      }
     }
     const { id } = version;
     prefix.writeInt32BE(id, 1);

@@ -2,8 +2,9 @@
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
+import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
-import { create, fromJson, toBinary } from "@bufbuild/protobuf";
+import { create, createFileRegistry, fromJson, toBinary } from "@bufbuild/protobuf";
 import * as wkt from "@bufbuild/protobuf/wkt";
 import { DoubleValueSchema, FloatValueSchema } from "@bufbuild/protobuf/wkt";
 import { Client } from "thalweg";
@@ -204,4 +205,21 @@ test("an index that two messages share needs data that fits", () => {
   assert.equal(readMessage(data(DoubleValueSchema), indexes, DoubleValueSchema).value, 1);
   const text = Buffer.from("\x04\0\x02\n\x07seven b");
   assert.throws(() => readMessage(text, indexes, DoubleValueSchema), /is no message/);
+});
+
+test("a key has the bytes that the broker gives it", async () => {
+  const cases = JSON.parse(readFileSync(new URL("../../../tests/schemas/equal-keys.json", import.meta.url)));
+  for (const { format, schema: text, key: json } of cases) {
+    let key = JSON.parse(json);
+    let schema = { format, text };
+    if (format === "protobuf") {
+      const file = fromJson(wkt.FileDescriptorProtoSchema, JSON.parse(text));
+      schema = createFileRegistry(file, () => undefined).getMessage("K");
+      key = fromJson(schema, key);
+    }
+    const subject = `${randomUUID()}-key`;
+    const found = [await client.encode(subject, key, schema), await client.encodeKey(randomUUID(), key, schema)];
+    const { values } = await client.stub(SchemaService).encodeValues({ subject, json: [Buffer.from(json)] });
+    assert.deepEqual(found, [Buffer.from(values[0]), Buffer.from(values[0])]);
+  }
 });

@@ -11,6 +11,7 @@ import (
 	"iter"
 	"math"
 	"reflect"
+	"slices"
 
 	"github.com/iskorotkov/avro/v2"
 )
@@ -27,8 +28,9 @@ const (
 const maxSafeInteger = 1<<53 - 1
 
 var (
-	readAPI     = avro.Config{MaxByteSliceSize: maxBytes, MaxSliceAllocSize: maxItems, MaxMapAllocSize: maxItems}.Freeze()
-	writeConfig = avro.Config{MaxByteSliceSize: -1}
+	readAPI = avro.Config{MaxByteSliceSize: maxBytes, MaxSliceAllocSize: maxItems, MaxMapAllocSize: maxItems}.Freeze()
+	// An array has one block without its size, as in other languages, so that a key has the same bytes in all.
+	writeConfig = avro.Config{MaxByteSliceSize: -1, BlockLength: math.MaxInt32, DisableBlockSizeHeader: true}
 )
 
 // New is a thalweg.Codec.
@@ -41,10 +43,16 @@ func New(text string, references iter.Seq2[string, string]) (func(any) ([]byte, 
 	for _, kind := range []avro.Type{avro.Union, avro.Int, avro.Long} {
 		writeAPI.RegisterTypeConverters(avro.TypeConversionFuncs{AvroType: kind, EncoderTypeConversion: fitNumber})
 	}
+	needsRewrite := hasSeveralForms(schema, map[avro.Schema]bool{})
 	encode := func(value any) ([]byte, error) {
 		payload, err := writeAPI.Marshal(schema, value)
 		if err == nil {
 			err = comparison{reader: newReader(writeAPI, payload), isWrite: true}.compare(schema, reflect.ValueOf(value))
+		}
+		if err == nil && needsRewrite {
+			// Equal keys must have equal bytes. The Avro package writes a map in random order, and pads some decimals.
+			rewrite := resolution{input: newReader(writeAPI, payload)}
+			payload, err = rewrite.value(nil, schema, schema)
 		}
 		if err == nil && isBare(schema) {
 			_, size := binary.Varint(payload)
@@ -84,6 +92,24 @@ func parse(text string, references iter.Seq2[string, string]) (avro.Schema, erro
 		}
 	}
 	return avro.ParseWithCache(text, "", named)
+}
+
+// hasSeveralForms tells whether a type has a map, or a decimal in bytes. It skips the types that it has seen.
+func hasSeveralForms(schema avro.Schema, seen map[avro.Schema]bool) bool {
+	schema = dereference(schema)
+	if seen[schema] {
+		return false
+	}
+	seen[schema] = true
+	switch schema := schema.(type) {
+	case *avro.ArraySchema:
+		return hasSeveralForms(schema.Items(), seen)
+	case *avro.UnionSchema:
+		return slices.ContainsFunc(schema.Types(), func(branch avro.Schema) bool { return hasSeveralForms(branch, seen) })
+	case *avro.RecordSchema:
+		return slices.ContainsFunc(schema.Fields(), func(field *avro.Field) bool { return hasSeveralForms(field.Type(), seen) })
+	}
+	return schema.Type() == avro.Map || isDecimalInBytes(schema)
 }
 
 // isBare tells whether the whole schema is `bytes`. Confluent's serializers then write no length.

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"math/big"
 	"slices"
@@ -63,9 +64,7 @@ func (r *resolution) value(out []byte, writer, reader avro.Schema) ([]byte, erro
 			return r.value(out, writer.Items(), reader.(*avro.ArraySchema).Items())
 		})
 	case *avro.MapSchema:
-		return r.blocks(out, func(out []byte) ([]byte, error) {
-			return r.value(appendBytes(out, r.input.ReadBytes()), writer.Values(), reader.(*avro.MapSchema).Values())
-		})
+		return r.entries(out, writer.Values(), reader.(*avro.MapSchema).Values())
 	}
 	return r.scalar(out, writer, reader.Type())
 }
@@ -120,6 +119,29 @@ func (r *resolution) symbol(out []byte, writer, reader *avro.EnumSchema) ([]byte
 	return binary.AppendVarint(out, int64(index)), nil
 }
 
+// entries converts a map with values of these types. It writes one block, in the order of the keys.
+func (r *resolution) entries(out []byte, writer, reader avro.Schema) ([]byte, error) {
+	type span struct{ start, end int }
+	spans := map[string]span{}
+	converted, err := r.blocks(nil, func(out []byte) ([]byte, error) {
+		start := len(out)
+		key := r.input.ReadBytes()
+		out, err := r.value(appendBytes(out, key), writer, reader)
+		spans[string(key)] = span{start, len(out)}
+		return out, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if len(spans) > 0 {
+		out = binary.AppendVarint(out, int64(len(spans)))
+	}
+	for _, key := range slices.Sorted(maps.Keys(spans)) {
+		out = append(out, converted[spans[key].start:spans[key].end]...)
+	}
+	return append(out, 0), nil
+}
+
 // blocks converts the items of an array or a map.
 func (r *resolution) blocks(out []byte, item func(out []byte) ([]byte, error)) ([]byte, error) {
 	for {
@@ -160,6 +182,10 @@ func (r *resolution) scalar(out []byte, writer avro.Schema, reader avro.Type) ([
 		if writer.Type() == avro.Bytes && reader == avro.String && !utf8.Valid(content) {
 			return nil, errors.New("the bytes are not valid UTF-8")
 		}
+		if isDecimalInBytes(writer) && len(content) > 1 && content[0] == 0xff && content[1] >= 0x80 {
+			// The first byte only repeats the sign.
+			content = content[1:]
+		}
 		out = appendBytes(out, content)
 	case avro.Fixed:
 		size := writer.(*avro.FixedSchema).Size()
@@ -170,6 +196,10 @@ func (r *resolution) scalar(out []byte, writer avro.Schema, reader avro.Type) ([
 		r.input.Read(out[len(out)-size:])
 	}
 	return out, r.input.Error
+}
+
+func isDecimalInBytes(schema avro.Schema) bool {
+	return schema.Type() == avro.Bytes && logicalType(schema) == avro.Decimal
 }
 
 func appendInteger(out []byte, number int64, reader avro.Type) ([]byte, error) {

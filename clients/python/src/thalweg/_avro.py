@@ -14,8 +14,10 @@ _ENUM_DEFAULT = "thalweg-default"
 class AvroCodec:
     """Writes and reads the values of one schema."""
 
-    def __init__(self, fastavro: Any, text: str, references: Iterable[str]) -> None:
+    def __init__(self, fastavro: Any, text: str, references: Iterable[str], has_keys: bool) -> None:
+        """With `has_keys`, equal values get equal bytes, which are those that the broker writes."""
         self._fastavro = fastavro
+        self._has_keys = has_keys
         fastavro.read.LOGICAL_READERS[f"fixed-{DURATION}"] = read_duration
         self.named: dict[str, Any] = {}
         for used in references:
@@ -100,11 +102,21 @@ class AvroCodec:
         if kind == "array" and isinstance(value, Sequence) and not isinstance(value, str):
             return [self._exact(item, schema["items"], f"{path}.{index}") for index, item in enumerate(value)]
         if kind == "map" and isinstance(value, Mapping):
-            return {key: self._exact(item, schema["values"], f"{path}.{key}") for key, item in value.items()}
+            keys = sorted(value, key=str) if self._has_keys else value
+            return {key: self._exact(value[key], schema["values"], f"{path}.{key}") for key in keys}
         try:
-            return exact_scalar(value, schema)
+            exact = exact_scalar(value, schema)
+            if self._has_keys and kind == "bytes" and schema.get("logicalType") == "decimal":
+                return self._shortest_decimal(exact, schema)
+            return exact
         except ValueError as cause:
             raise ValueError(f"{path}: {cause}") from None
+
+    def _shortest_decimal(self, value: object, schema: Any) -> bytes:
+        """fastavro writes one byte too many for numbers such as -128."""
+        stored: bytes = self._fastavro.write.LOGICAL_WRITERS["bytes-decimal"](value, schema)
+        has_spare_byte = len(stored) > 1 and stored[0] == 0xFF and stored[1] >= 0x80
+        return stored[1:] if has_spare_byte else stored
 
     def _in_union(self, value: Any, branches: list[Any], path: str) -> Any:
         if isinstance(value, tuple):

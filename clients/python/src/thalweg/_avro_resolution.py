@@ -4,9 +4,13 @@ fastavro resolves the two schemas, but ignores the reader's logical types, also 
 a logical type of this library, whose function fastavro calls with each value and both of its types.
 """
 
+import ast
+import re
 import struct
 from collections.abc import Callable
+from contextlib import suppress
 from copy import deepcopy
+from dataclasses import dataclass
 from typing import Any
 
 from ._avro import AvroCodec
@@ -14,6 +18,20 @@ from ._avro import AvroCodec
 _HOOK = "thalweg-resolution"
 _HOOKED_KINDS = ("int", "long", "bytes", "string", "fixed", "record", "error")
 _TIMES = ("date", "time-", "timestamp-", "local-timestamp-")
+# This error of fastavro prints the writer's type with its hooks, and then the reader's type.
+_MISMATCH = re.compile(r"schema mismatch: (\w+|.*?[]}]) (?:is not|not found in) (.*)", re.IGNORECASE)
+
+
+@dataclass(frozen=True)
+class _Hook:
+    """The function for the values of a writer's type, and that type without the hook."""
+
+    convert: Callable[[Any, Any, Any], object]
+    original: Any
+
+    def __repr__(self) -> str:
+        # So a type in fastavro's error can be parsed again.
+        return "None"
 
 
 class Resolution:
@@ -22,6 +40,7 @@ class Resolution:
     def __init__(self, fastavro: Any, writer: AvroCodec, reader: AvroCodec) -> None:
         self._logical_readers = fastavro.read.LOGICAL_READERS
         self._logical_readers.update({f"{kind}-{_HOOK}": _call_hook for kind in _HOOKED_KINDS})
+        self._resolution_error = fastavro.read.SchemaResolutionError
         self._writer, self._reader = writer, reader
         self._defaults: dict[tuple[str, str], object] = {}
         for named in writer.named.values():
@@ -29,7 +48,10 @@ class Resolution:
 
     def decode(self, payload: bytes) -> Any:
         """Returns the value of a payload."""
-        return self._writer.decode(payload, self._reader)
+        try:
+            return self._writer.decode(payload, self._reader)
+        except self._resolution_error as cause:
+            raise ValueError(_explained(str(cause))) from None
 
     def _hooked(self, schema: Any) -> Any:
         """Adds the hook to a type and its parts."""
@@ -41,7 +63,7 @@ class Resolution:
             return schema
         if schema["type"] in _HOOKED_KINDS:
             hook = self._record if "fields" in schema else self._scalar
-            schema.update({_HOOK: (hook, dict(schema)), "logicalType": _HOOK})
+            schema.update({_HOOK: _Hook(hook, dict(schema)), "logicalType": _HOOK})
         for field in schema.get("fields", ()):
             field["type"] = self._hooked(field["type"])
         for part in {"items", "values"} & schema.keys():
@@ -82,9 +104,29 @@ class Resolution:
 
 
 def _call_hook(value: object, writer: Any, reader: Any) -> object:
-    hook: Callable[[object, Any, Any], object]
-    hook, original = writer[_HOOK]
-    return hook(value, original, reader if isinstance(reader, dict) else {"type": reader})
+    hook: _Hook = writer[_HOOK]
+    return hook.convert(value, hook.original, reader if isinstance(reader, dict) else {"type": reader})
+
+
+def _explained(error: str) -> str:
+    """Rewrites an error of fastavro that prints whole types, so that it only names them."""
+    if not error.lower().startswith("schema mismatch"):
+        return error
+    if found := _MISMATCH.fullmatch(error):
+        with suppress(ValueError, SyntaxError):
+            writer, reader = (ast.literal_eval(text) if text[0] in "[{" else text for text in found.groups())
+            return f"the writer's {_describe(writer)} cannot be read as {_describe(reader)}"
+    return "the reader's schema cannot read one of the writer's types"
+
+
+def _describe(schema: Any) -> str:
+    if isinstance(schema, list):
+        return f"union [{', '.join(map(_describe, schema))}]"
+    if isinstance(schema, str):
+        return schema
+    if "items" in schema or "values" in schema:
+        return f"{schema['type']} of {_describe(schema.get('items') or schema['values'])}"
+    return f"{schema['type']} {schema['name']}" if "name" in schema else _describe(schema["type"])
 
 
 def _check_meaning(writer: Any, reader: Any) -> None:

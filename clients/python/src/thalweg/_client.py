@@ -119,14 +119,16 @@ class Client:
         feed.open()
         return feed
 
-    def encode(self, subject: str, value: object, schema: Schema | None = None) -> bytes | None:
+    def encode(self, subject: str, value: object, schema: Schema | None = None, *, key: bool = False) -> bytes | None:
         """Returns a key or a value that names its schema, in the form of Confluent's serializers. None stays None.
 
         The subject is usually TOPIC-value or TOPIC-key. A Protobuf message needs no schema, and its file is registered
         with its imports. For other values, `schema` is registered. Without it, they use the version that was the
         latest at the first call. A value that does not fit raises `InvalidRecord`.
+
+        Equal keys get equal bytes. For a key whose subject does not end in `-key`, set `key`.
         """
-        return cast("bytes | None", self._schemas.run(encoding(subject, value, schema)))
+        return cast("bytes | None", self._schemas.run(encoding(subject, value, schema, key)))
 
     @overload
     def decode[Kind: Message](self, record: Record, kind: type[Kind], *, key: bool = False) -> Kind | None: ...

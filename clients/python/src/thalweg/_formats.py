@@ -25,9 +25,9 @@ References = Iterable[tuple[str, str]]
 _KEYWORDS_WITH_PATTERNS = {"pattern", "patternProperties", "additionalProperties", "unevaluatedProperties", "$ref"}
 
 
-def avro(text: str, references: References) -> tuple[Encode, Decode]:
+def avro(text: str, references: References, *, has_keys: bool = False) -> tuple[Encode, Decode]:
     """Returns the functions that write and read the values of an Avro schema."""
-    codec = _avro_codec(text, references)
+    codec = _avro_codec(text, references, has_keys)
     return codec.encode, codec.decode
 
 
@@ -36,8 +36,8 @@ def avro_resolution(writer: tuple[str, References], reader: tuple[str, Reference
     return Resolution(_fastavro(), _avro_codec(*writer), _avro_codec(*reader)).decode
 
 
-def _avro_codec(text: str, references: References) -> AvroCodec:
-    return AvroCodec(_fastavro(), text, (used for _, used in references))
+def _avro_codec(text: str, references: References, has_keys: bool = False) -> AvroCodec:
+    return AvroCodec(_fastavro(), text, (used for _, used in references), has_keys)
 
 
 def _fastavro() -> Any:

@@ -7,13 +7,14 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Literal, NamedTuple, cast
 from urllib.parse import urljoin
 
 from google.protobuf.descriptor import Descriptor, FileDescriptor
 from google.protobuf.message import Message
 
-from . import _formats
+from . import _formats, _keys
 from ._connection import Connection
 from ._errors import Error, InvalidRecord, log
 from ._records import Record
@@ -56,19 +57,19 @@ class Reading(NamedTuple):
     reader: Schema | None
 
 
-Key = tuple[str, Schema | Descriptor | None] | Reading
-"""A key of the cache. For writing, it is a subject and a schema."""
+Key = tuple[str, Schema | Descriptor | None, bool] | Reading
+"""A key of the cache. For writing, it is a subject, a schema, and whether it encodes the keys of records."""
 Convert = Callable[..., Any]
 Step = tuple[Key, tuple[Any, ...]]
 """The key of a function that encodes or decodes, and its arguments."""
 
 
-def encoding(subject: str, value: object, schema: Schema | None) -> Step | None:
-    """Returns the step that encodes a value, or None for null."""
+def encoding(subject: str, value: object, schema: Schema | None, is_key: bool) -> Step | None:
+    """Returns the step that encodes a key or a value, or None for null."""
     if value is None:
         return None
     own = cast(Descriptor, value.DESCRIPTOR) if isinstance(value, Message) else None
-    return (subject, schema or own), (value,)
+    return (subject, schema or own, is_key or subject.endswith("-key")), (value,)
 
 
 def decoding(record: Record, kind: type[Message] | Schema | None, is_key: bool) -> Step | None:
@@ -138,7 +139,7 @@ class Schemas:
             self.cache.popitem(last=False)
         return convert
 
-    def _encoder(self, subject: str, schema: Schema | Descriptor | None) -> Convert:
+    def _encoder(self, subject: str, schema: Schema | Descriptor | None, is_key: bool) -> Convert:
         if schema is None:
             version = self._version(pb.GetSchemaVersionRequest(subject=subject))
         elif isinstance(schema, Schema):
@@ -147,15 +148,20 @@ class Schemas:
             version = self._register_file(subject, schema.file, {})
         prefix, stored = b"\0" + version.id.to_bytes(4, "big"), version.schema
         encode: _formats.Encode = lambda message: message.SerializeToString(deterministic=True)
+        as_key: Callable[[bytes], bytes] = lambda payload: payload
         if stored.format == pb.SCHEMA_FORMAT_JSON:
             encode = _formats.json_encoder(stored.text, self._references(stored, set()))
+            if is_key:
+                as_key = _keys.json_keys(stored.text)
         elif stored.format != pb.SCHEMA_FORMAT_PROTOBUF:
-            encode = _formats.avro(stored.text, self._references(stored, set()))[0]
+            encode = _formats.avro(stored.text, self._references(stored, set()), has_keys=is_key)[0]
         elif schema is None or isinstance(schema, Schema):
             raise Error("INVALID_REQUEST", f"subject {subject} has Protobuf, so the value must be a message")
         else:
             prefix += _formats.message_indexes(schema.file.serialized_pb)[schema.full_name][0]
-        return _refusing(lambda value: prefix + encode(value), version.id)
+            if is_key:
+                as_key = partial(_keys.protobuf_key, kind=schema)
+        return _refusing(lambda value: prefix + as_key(encode(value)), version.id)
 
     def _decoder(self, key: int | bytes, reader: Schema | None) -> Convert:
         request = pb.GetSchemaRequest(as_descriptor=True)

@@ -662,9 +662,11 @@ class Client:
         notify = _calling_in_this_loop(on_change) if on_change else None
         return Table(await _in_line(Line(), partial(self._client._open_feed, topic, notify, max_bytes), Feed.close))
 
-    async def encode(self, subject: str, value: object, schema: Schema | None = None) -> bytes | None:
+    async def encode(
+        self, subject: str, value: object, schema: Schema | None = None, *, key: bool = False
+    ) -> bytes | None:
         """Returns a key or a value that names its schema. See `thalweg.Client.encode`."""
-        return cast("bytes | None", await self._convert(encoding(subject, value, schema)))
+        return cast("bytes | None", await self._convert(encoding(subject, value, schema, key)))
 
     @overload
     async def decode[Kind: Message](self, record: Record, kind: type[Kind], *, key: bool = False) -> Kind | None: ...
