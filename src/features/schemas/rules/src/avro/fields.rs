@@ -45,8 +45,7 @@ impl Schemas<'_> {
                 budget.spend(1 + field.aliases.len())?;
                 let [before] = sources(field, earlier)[..] else { continue };
                 if let Some(why) = self.change(field, before, written, budget)? {
-                    let path =
-                        if path.is_empty() { field.name.clone() } else { format!("{path}.{}", field.name) };
+                    let path = field.path_in(path);
                     found.add(format!("{}#{}#{label}", writer.0, before.name), &path, why, budget)?;
                 }
             }

@@ -1,12 +1,13 @@
 //! The changes that Avro's rules resolve, although the reader gets other values than the writer has meant.
 
-use super::compare::{Match, matches};
+use super::compare::{Match, matches, sources};
 use super::decimal::Decimal;
 use super::fields;
 use super::time::TimeType;
-use super::types::{Enum, Kind, Logical, Type, Types};
+use super::types::{Enum, Field, Kind, Logical, Record, Type, Types};
 use crate::compare::Budget;
 use crate::meaning::{Misreadings, ReaderIs};
+use crate::shortened;
 use num_bigint::BigInt;
 use thalweg_proto::ApiError;
 
@@ -37,6 +38,18 @@ pub(crate) fn misreadings(
                 found.add(format!("{older}#{symbol}"), path, why, budget)?;
             }
         }
+        if is_reader_older
+            && let (Kind::Record(read), Kind::Record(written)) = (&reader[*read].kind, &writer[*written].kind)
+        {
+            for field in &written.fields {
+                budget.spend(1 + field.aliases.len())?;
+                let [before] = sources(field, read)[..] else { continue };
+                budget.spend(before.aliases.len())?;
+                if let Some(why) = lost_by_rename(before, field, written) {
+                    found.add(format!("{older}#{}", before.name), &before.path_in(path), why, budget)?;
+                }
+            }
+        }
     }
     if let ReaderIs::Later { previous, after_writer } = reader_is {
         let schemas = |earlier| fields::Schemas { reader, earlier, writer };
@@ -47,6 +60,19 @@ pub(crate) fn misreadings(
         }
     }
     Ok(found)
+}
+
+/// Finds an older reader's field that the writer has renamed. A reader applies only its own aliases.
+fn lost_by_rename(before: &Field, renamed: &Field, writer: &Record) -> Option<String> {
+    if !sources(before, writer).is_empty() {
+        return None;
+    }
+    Some(format!(
+        "only the writer knows the name {0}, so a value of {0} is read as the default {1} (keep the name, or use the \
+         compatibility backward and upgrade the readers first)",
+        renamed.name,
+        shortened(before.default.as_ref()?, 60)
+    ))
 }
 
 /// The writer's symbols that the reader takes for its default, each with a description.

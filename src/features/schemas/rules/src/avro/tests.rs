@@ -158,6 +158,26 @@ fn a_decimal_in_quotes_is_refused_because_it_can_be_avros_own_json() {
 }
 
 #[test]
+fn bytes_are_refused_in_a_text_that_shows_to_be_avros_own_json() {
+    let why = "as Avro's own JSON does";
+    assert_refused("['null','bytes']", "{'bytes':'abcd'}", why);
+    assert_refused("{'type':'fixed','name':'F','size':4}", "'abcd'", "4 bytes in base64");
+    let file = record("File", &[("data", "'bytes'"), ("name", "['null','string']")]);
+    for schema in [&file, &format!("['null',{file}]")] {
+        assert_refused(schema, "{'data':'abcd','name':{'string':'a'}}", why);
+        assert_eq!(
+            again(schema, "{'data':'','name':{'string':'a'}}", Times::Plain),
+            "{'data':'','name':'a'}"
+        );
+        assert_eq!(again(schema, "{'data':'abcd','name':'a'}", Times::Plain), "{'data':'abcd','name':'a'}");
+    }
+
+    // A branch that was only tried does not count.
+    let other = record("Note", &[("data", "'string'"), ("name", "['null','int']")]);
+    encode(&format!("[{file},{other}]"), "{'data':'abcd','name':{'int':1}}").unwrap();
+}
+
+#[test]
 fn a_whole_number_can_have_a_point_or_an_exponent() {
     for (schema, value, stored) in [
         ("'long'", "12.0", "12"),

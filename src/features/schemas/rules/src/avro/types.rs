@@ -88,6 +88,13 @@ pub(super) struct Field {
     pub(super) default: Option<String>,
 }
 
+impl Field {
+    /// The field's path, in a record with this path. That of the whole value is empty.
+    pub(super) fn path_in(&self, record: &str) -> String {
+        if record.is_empty() { self.name.clone() } else { format!("{record}.{}", self.name) }
+    }
+}
+
 impl Types {
     /// Whether the JSON of a union names its branch. It does not if there is only one besides null.
     pub(super) fn names_branch(&self, branches: &[TypeId]) -> bool {

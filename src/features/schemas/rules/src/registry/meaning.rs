@@ -30,8 +30,12 @@ impl Registry {
             Comparison { new, latest: None, last_compared: None, level, budget: Budget::default() };
         for &(number, id) in versions {
             let Some(schema) = self.schema(id) else { continue };
-            let compared =
-                self.parse(schema, &mut comparison.budget).and_then(|old| comparison.with(old, number));
+            let old = if self.stored(id)?.is_imported {
+                self.parse_as_sent(schema, new, &mut comparison.budget)
+            } else {
+                self.parse(schema, &mut comparison.budget)
+            };
+            let compared = old.and_then(|old| comparison.with(old, number));
             match compared {
                 Ok(problems) if problems.is_empty() => {}
                 Ok(problems) => {
@@ -52,6 +56,22 @@ impl Registry {
             }
         }
         Ok(found)
+    }
+
+    /// Parses an imported schema [as its writers have it](Parsed::as_sent), unless the new one has the stored form too.
+    fn parse_as_sent(
+        &self,
+        imported: &v1::Schema,
+        new: &Parsed,
+        budget: &mut Budget,
+    ) -> Result<Parsed, ApiError> {
+        let stored = self.parse(imported, budget)?;
+        match stored.as_sent() {
+            Some(text) if new.as_sent().is_none() => {
+                self.parse(&v1::Schema { text, ..imported.clone() }, budget)
+            }
+            _ => Ok(stored),
+        }
     }
 }
 

@@ -24,11 +24,12 @@ mod writers;
 
 pub use backup::{Draft, RestoreWarnings};
 pub use candidate::check_size;
-pub use mirror::{RegistryFormat, SourceRegistry};
+pub use mirror::{MirrorDifferences, RegistryFormat, SourceRegistry};
 pub use records::takes_ids;
 pub use register::MAX_VERSIONS;
 pub use rights::{AllRights, Rights};
 pub use usage::Totals;
+pub(crate) use writers::has_keys;
 
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};

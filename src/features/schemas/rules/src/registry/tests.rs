@@ -564,5 +564,8 @@ fn a_client_finds_the_schema_that_it_had_registered_before_an_import() {
             .unwrap();
         registry.configure("", Compatibility::Unspecified, SubjectMode::Readwrite).unwrap();
         assert_eq!([sent, stored].map(|text| registry.register("s", of(format, text))), [Ok((1, 10)); 2]);
+        if format == SchemaFormat::Protobuf {
+            assert_eq!(registry.register("s", of(format, &format!("{sent} message B {{}}"))), Ok((2, 11)));
+        }
     }
 }

@@ -7,7 +7,7 @@ use crate::parsed::Parsed;
 use thalweg_proto::ApiError;
 
 /// Whether a subject has the schemas of a topic's keys.
-pub(super) fn has_keys(subject: &str) -> bool {
+pub(crate) fn has_keys(subject: &str) -> bool {
     subject.ends_with("-key")
 }
 

@@ -72,6 +72,20 @@ fn full_validation_takes_only_the_message_of_the_topic() {
 }
 
 #[test]
+fn a_subject_can_name_any_message_as_that_of_the_topic() {
+    let text = "package shop; message Order {} message Refund {}";
+    let mut topic = Topic::of(Protobuf, text);
+    let [order, refund] = ["Order", "Refund"].map(|message| topic.encode_as(message, "{}").unwrap());
+    let remedy = "set value.subject.name.strategy=topic-record and register the schema as t-shop.Refund";
+    assert_names(topic.validate(Full, &refund), remedy);
+
+    topic.register("t-shop.Refund", Protobuf, text, &[]);
+    let reader = &mut RecordReader::new(&topic.0, &topic.1);
+    assert_eq!(check(reader, by(TopicRecord, Full), &refund), Ok(()));
+    assert_names(check(reader, by(TopicRecord, Full), &order), "not in subject");
+}
+
+#[test]
 fn formats_are_checked_only_on_request() {
     let topic = Topic::of(Json, r#"{"properties": {"day": {"format": "date"}}}"#);
     let reader = &mut RecordReader::new(&topic.0, &topic.1);

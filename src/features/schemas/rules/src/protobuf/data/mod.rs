@@ -16,7 +16,7 @@ mod wire;
 
 use super::link::link;
 use super::record_types::{default_message, topic_messages};
-use crate::data::{Fault, Steps, Times};
+use crate::data::{Fault, Part, Steps, Times};
 use crate::parsed::Referenced;
 use crate::shortened;
 use prost_reflect::FileDescriptor;
@@ -138,15 +138,15 @@ impl Codec {
     }
 
     /// Checks that a message is the type of a topic with the subject `TOPIC-key` or `TOPIC-value`.
-    pub(crate) fn check_topic_message(&self, message: usize) -> Result<(), Fault> {
+    pub(crate) fn check_topic_message(&self, message: usize, topic: &str, part: Part) -> Result<(), Fault> {
         if self.topic_messages.contains(&message) {
             return Ok(());
         }
         let expected = Vec::from_iter(self.topic_messages.iter().map(|one| self.message_name(*one)));
+        let name = self.message_name(message);
         Err(Fault::new(format!(
-            "it is a {}, and the topic takes {}; put the topic's message first in its file, or use the validation \
-             `id` or the subject name strategy topic-record",
-            self.message_name(message),
+            "it is a {name}, and the topic takes {}; to choose its message, set {part}.subject.name.strategy=topic-record \
+             and register the schema as {topic}-{name}",
             expected.join(" or ")
         )))
     }

@@ -9,7 +9,7 @@ mod values;
 
 use super::Linked;
 use super::compare::{fields_set_together, name_in_package, own_messages};
-use super::names::declared;
+use super::names::{declared, declared_json_name};
 use crate::compare::Budget;
 use crate::meaning::{Misreadings, ReaderIs};
 use crate::shortened;
@@ -125,9 +125,9 @@ impl Search<'_> {
             )));
         }
         let mut why = values::misreading(reader, writer);
-        // An older reader has never told a missing value from the default.
-        if !self.is_reader_older() {
-            why = why.or_else(|| values::lost_presence(reader, writer));
+        // Each rename is checked once, between the version that makes it and the one before.
+        if matches!(self.reader_is, ReaderIs::Next) {
+            why = why.or_else(|| undeclared_rename(writer, reader));
         }
         match (reader.kind(), writer.kind()) {
             _ if why.is_some() => {}
@@ -175,6 +175,25 @@ impl Search<'_> {
 
 fn name_of(field: &FieldDescriptor) -> String {
     declared(field.name()).to_owned()
+}
+
+fn json_name_of(field: &FieldDescriptor) -> &str {
+    declared_json_name(field.name(), field.json_name())
+}
+
+/// Finds a number that has another name. Only the name in JSON can tell a renamed field from one with another meaning.
+fn undeclared_rename(writer: &FieldDescriptor, reader: &FieldDescriptor) -> Option<String> {
+    let old = name_of(writer);
+    let new = name_of(reader);
+    let keeps_old_name = [old.as_str(), json_name_of(writer)].contains(&json_name_of(reader));
+    if old == new || keeps_old_name {
+        return None;
+    }
+    Some(format!(
+        "the number {} has another name, so a value of {old} is read as {new} (give a new field a new number; to \
+         rename a field, add [json_name = \"{old}\"] for one version)",
+        writer.number()
+    ))
 }
 
 /// Describes two fields with the same name and different numbers.

@@ -31,6 +31,7 @@ fn a_type_must_keep_all_values() {
         ("sfixed32", "fixed32", "-1 is read as 4294967295"),
         ("bytes", "string", "0xff"),
         ("optional int32", "int32", "\"not set\" is read as 0"),
+        ("int32", "optional int32", "0 is read as \"not set\""),
         ("repeated string", "string", "[a, b] is read as b"),
         ("map<string, int64>", "map<string, int32>", "M.a.value: the writer has int64"),
         ("E", "bool", "SENT is read as true"),
@@ -43,14 +44,25 @@ fn a_type_must_keep_all_values() {
 }
 
 #[test]
-fn a_field_must_keep_its_number() {
+fn a_field_must_keep_its_number_and_a_name() {
     for (writer, reader, example) in [
         ("int64 a = 1; int64 b = 2;", "int64 b = 2; int64 a = 3;", "a value of a is read as not set"),
         ("int64 b = 1; int64 a = 2;", "int64 a = 1; int64 b = 2;", "a value of a is read as b"),
+        ("int64 b = 1;", "int64 a = 1;", r#"to rename a field, add [json_name = "b"]"#),
+        ("int64 b = 1;", "int64 a = 1 [json_name = 'c'];", "a value of b is read as a"),
         ("reserved 1 to 3;", "int64 a = 3;", "the number 3 is reserved"),
     ] {
         assert_misreads("proto3", writer, reader, example);
     }
+}
+
+#[test]
+fn a_field_must_keep_its_default_values_and_its_repeated_keys() {
+    let entries = "message AEntry { string key = 1; int32 value = 2; } repeated AEntry a = 1;";
+    let map = "map<string, int32> a = 1;";
+    assert_misreads("proto3", entries, map, "[a: 1, a: 2] is read as {a: 2}");
+    assert_eq!(between("proto3", map, entries), "");
+    assert_misreads("proto3", "int32 a = 1;", "oneof o { int32 a = 1; }", "0 is read as \"not set\"");
 }
 
 #[test]
@@ -87,8 +99,9 @@ fn the_usual_changes_misread_nothing() {
     for (writer, reader) in [
         ("int32 a = 1; uint32 b = 2; sint32 c = 3;", "int64 a = 1; int64 b = 2; sint64 c = 3;"),
         ("string a = 1; string b = 2; bool c = 3;", "bytes a = 1; repeated string b = 2; int32 c = 3;"),
-        ("int32 a = 1; int32 b = 2;", "optional int32 renamed = 1; reserved 2; M next = 3;"),
-        ("float a = 1; M b = 2;", "oneof o { float a = 1; double c = 3; } M b = 2;"),
+        ("int32 a = 1; int32 b = 2;", "int32 renamed = 1 [json_name = 'a']; reserved 2; M next = 3;"),
+        ("int32 a_b = 1; int32 c_d = 2;", "int32 aB = 1; int32 renamed = 2 [json_name = 'cD'];"),
+        ("optional float a = 1; M b = 2;", "oneof o { float a = 1; double c = 3; } optional M b = 2;"),
         ("int32 a = 1;", &with("NONE = 0;")),
         (&with("NONE = 0; SENT = 1;"), &with("NONE = 0; reserved 1; LOST = 2;")),
         (&with("NONE = 0;"), &with("option allow_alias = true; UNKNOWN = 0; NONE = 0;")),

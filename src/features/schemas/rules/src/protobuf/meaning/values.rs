@@ -13,17 +13,41 @@ pub(super) fn misreading(reader: &FieldDescriptor, writer: &FieldDescriptor) -> 
     if is_repeated(writer) && !is_repeated(reader) {
         return Some("only the writer has a list, so [a, b] is read as b".to_owned());
     }
-    changed_default(reader, writer).or_else(|| changed_unit(reader, writer))
+    if writer.is_list() && reader.is_map() {
+        return Some(
+            "the writer has a list and the reader a map, so [a: 1, a: 2] is read as {a: 2}, and the order is lost"
+                .to_owned(),
+        );
+    }
+    changed_default(reader, writer)
+        .or_else(|| changed_unit(reader, writer))
+        .or_else(|| lost_presence(reader, writer))
+        .or_else(|| gained_presence(reader, writer))
 }
 
 /// Finds a field that no longer tells whether it is set.
-pub(super) fn lost_presence(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Option<String> {
-    let can_be_unset =
-        writer.supports_presence() && !writer.is_required() && !writer.parent_message().is_map_entry();
-    (can_be_unset && !reader.supports_presence() && !is_repeated(reader)).then(|| {
+fn lost_presence(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Option<String> {
+    (can_be_unset(writer) && omits_default(reader)).then(|| {
         let default = constant(&reader.kind(), &reader.default_value());
         format!("only the writer's field is optional, so \"not set\" is read as {default} (keep it optional)")
     })
+}
+
+/// Finds a field that begins to tell whether it is set.
+fn gained_presence(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Option<String> {
+    (omits_default(writer) && can_be_unset(reader)).then(|| {
+        let default = constant(&writer.kind(), &writer.default_value());
+        format!("only the reader's field can be unset, so {default} is read as \"not set\" (add a new field)")
+    })
+}
+
+fn can_be_unset(field: &FieldDescriptor) -> bool {
+    field.supports_presence() && !field.is_required() && !field.parent_message().is_map_entry()
+}
+
+/// Whether the data is the same for the field's default and for no value.
+fn omits_default(field: &FieldDescriptor) -> bool {
+    !field.supports_presence() && !is_repeated(field)
 }
 
 fn is_repeated(field: &FieldDescriptor) -> bool {

@@ -105,12 +105,29 @@ fn a_removed_field_cannot_return_with_another_meaning() {
 #[test]
 fn names_can_change_step_by_step() {
     let mut registry = Logged::with_level(Compatibility::FullTransitive);
-    for (values, field) in
-        [("A = 0;", "a"), ("option allow_alias = true; A = 0; B = 0;", "b"), ("B = 0;", "c")]
-    {
-        registry
-            .register("s", message(&format!("enum E {{ {values} }} E {field} = 1; reserved 2;")))
-            .unwrap();
+    for (values, field) in [
+        ("A = 0;", "a = 1"),
+        ("option allow_alias = true; A = 0; B = 0;", "b = 1 [json_name = 'a']"),
+        ("B = 0;", "b = 1"),
+        ("B = 0;", "c = 1 [json_name = 'b']"),
+    ] {
+        registry.register("s", message(&format!("enum E {{ {values} }} E {field}; reserved 2;"))).unwrap();
+    }
+}
+
+#[test]
+fn an_avro_rename_is_refused_if_old_versions_must_read_it() {
+    let amount = "{'name':'amount','type':'int','default':0}";
+    let cents = "{'name':'cents','type':'int','default':0,'aliases':['amount']}";
+    let why = "amount: only the writer knows the name cents, so a value of cents is read as the default 0";
+    for level in [Forward, Full] {
+        let mut registry = Logged::with_level(level);
+        registry.register("s", with_fields(amount)).unwrap();
+        registry.assert_refuses("s", with_fields(cents), why);
+
+        // A rename that was made at another level blocks nothing.
+        registry.force("s", with_fields(cents));
+        registry.register("s", with_fields(&format!("{cents},{}", with_default("'int'", "0")))).unwrap();
     }
 }
 

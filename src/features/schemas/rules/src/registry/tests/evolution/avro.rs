@@ -151,12 +151,20 @@ proptest! {
     #![proptest_config(seeded(250))]
 
     #[test]
-    fn a_field_keeps_what_it_has_read_from_old_records(fields in prop::collection::vec(enum_fields(), 8)) {
-        let mut history = History::new(Compatibility::Backward);
+    fn a_field_keeps_its_values_through_renames(
+        level in select(&LEVELS[..]),
+        fields in prop::collection::vec(enum_fields(), 8),
+    ) {
+        let mut history = History::new(level);
         for field in fields {
             history.offer(field.clone(), field.schema());
         }
         for (writer, reader) in history.pairs() {
+            if reader < writer {
+                let [older, newer] = [reader, writer].map(|index| &history.versions[index]);
+                assert!(older.stands_for(newer) || !newer.stands_for(older), "{older:?} misses {newer:?}");
+                continue;
+            }
             let [writer, previous, reader] = [writer, reader - 1, reader].map(|index| &history.versions[index]);
             for &symbol in &writer.symbols {
                 if reader.stands_for(writer) {
