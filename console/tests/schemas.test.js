@@ -115,6 +115,7 @@ test("records are written from JSON, shown and searched as JSON, and keep their 
   const id = await register("sales-value", avro(ID, NOTE));
   const file = 'syntax = "proto3"; message Other { bool is = 1; } message Shop { string city = 1; }';
   await register("shops", file, { schemaType: "PROTOBUF" });
+  await register("shops", `${file} message Later {}`, { schemaType: "PROTOBUF" });
   await visit(open, "topics/sales", async (page) => {
     const [dialog, record] = [page.getByRole("dialog"), page.getByRole("region", { name: "Record", exact: true })];
     const [value, key] = ["Value", "Key"].map((name) => dialog.getByRole("textbox", { name, exact: true }));
@@ -128,10 +129,15 @@ test("records are written from JSON, shown and searched as JSON, and keep their 
     await keySchema.getByRole("combobox").selectOption("other");
     await keySchema.getByLabel("Subject", { exact: true }).fill("shops");
     await keySchema.getByLabel("Protobuf message").fill("Shop");
+    await keySchema.getByLabel("Version").fill("1");
     await button(dialog, "Write").click();
     await sees(dialog.getByRole("alert"), /The value cannot be encoded.*note/);
     await audit(page);
     await value.fill(json);
+    await keySchema.getByLabel("Version").fill("");
+    await button(dialog, "Write").click();
+    await sees(dialog.getByRole("alert"), /The key cannot be encoded.*several versions/);
+    await keySchema.getByLabel("Version").fill("1");
     await button(dialog, "Write").click();
     await link(page, json).waitFor();
     await sees(page.locator("td.key"), '{"city":"Bern"}');

@@ -73,7 +73,8 @@ export async function encode(
   if (!data) return data;
   const schema = version ? {} : { schemaId: origin?.schemaId, schemaGuid: origin?.schemaGuid };
   const origins = origin ? [{ ...schema, message: origin.message }] : [];
-  const request = { subject, version: version ? Number(version) : undefined, message, json: [data], origins };
+  const target = { subject, version: version ? Number(version) : undefined, message, forKeys: part === "key" };
+  const request = { ...target, json: [data], origins };
   const answer = await schemas.encodeValues(request).catch((error: unknown) => {
     // The request has one text, so its index says nothing.
     throw new Error(`The ${part} cannot be encoded: ${toFailure(error).message.replace(/^record at index 0: /, "")}`);
