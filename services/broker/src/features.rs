@@ -4,20 +4,19 @@
 
 use crate::access::{AccessControl, owned};
 use crate::config::BrokerConfig;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_backup::{BackupSettings, Backups, MirrorSources};
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::hooks::WriteHooks;
-use thalweg_cluster_logs::local::partitions::BrokerTier;
 use thalweg_cluster_logs::selection::Selector;
 use thalweg_cluster_logs::{CallFuture, ClusterLogs, LocalBroker};
 use thalweg_cluster_tasks::ClusterTasks;
 use thalweg_coordinator_client::CoordinatorClient;
 use thalweg_delays::{DelayedState, Delays};
 use thalweg_groups::Groups;
-use thalweg_mirror::{Destination, Mirrors, SourceRegistry};
-use thalweg_offset_import::{GroupStore, ImportRule, OffsetImporter};
+use thalweg_mirror::{Destination, MirrorDifferences, Mirrors, SourceRegistry};
+use thalweg_offset_import::{GroupStore, OffsetImporter};
+use thalweg_proto::internal::v1::MirroredOffsets;
 use thalweg_proto::{ApiError, v1};
 use thalweg_queues::{HeldRetention, Queues};
 use thalweg_runtime::byte_budget::Charge;
@@ -25,7 +24,7 @@ use thalweg_runtime::{Dialer, Supervisor};
 use thalweg_schemas::Schemas;
 use thalweg_search::{DecodingSearch, Matches, SchemaDecoder, Searches};
 use thalweg_state_transfer::{DenyRules, StateKind, States, TopicState};
-use thalweg_tiering::{RestoredSchemas, SchemaBackup, Tiering, TieringSettings};
+use thalweg_tiering::{Tiering, TieringSettings};
 use thalweg_transactions::{ProducerOwners, Transactions};
 use thalweg_types::ProducerId;
 use thalweg_types::access::Principal;
@@ -91,7 +90,7 @@ impl Features {
         let held_retention = Arc::new(HeldRetention::new(local.clone(), coordinators.clone()));
         let queues = Arc::new(Queues::new(logs.clone(), coordinators, logs.selector().clone()));
         let registry = Arc::new(RegistryAdapter(schemas.clone()));
-        let searches = Arc::new(Searches::new(local.clone(), logs.clone(), registry.clone()));
+        let searches = Arc::new(Searches::new(local.clone(), logs.clone(), registry));
 
         let tasks = Arc::new(ClusterTasks::of(local));
         let group_store = Arc::new(GroupsAdapter { groups: groups.clone(), queues: queues.clone() });
@@ -107,15 +106,8 @@ impl Features {
         });
         let settings =
             TieringSettings { location: config.store.location.clone(), is_default: config.store.is_default };
-        let tiering = Arc::new(Tiering::new(
-            local.clone(),
-            logs.clone(),
-            states.clone(),
-            tasks.clone(),
-            offsets.clone(),
-            registry,
-            settings,
-        ));
+        let tiering =
+            Arc::new(Tiering::new(local.clone(), logs.clone(), states.clone(), tasks.clone(), settings));
         let destination = Arc::new(MirrorAdapter { schemas: schemas.clone(), tiering: tiering.clone() });
         let mirrors = Arc::new(Mirrors::new(
             local.clone(),
@@ -155,7 +147,7 @@ impl ProducerOwners for AccessControl {
     }
 }
 
-/// The schema registry, as search and tiering use it.
+/// The schema registry, as search uses it.
 struct RegistryAdapter(Arc<Schemas>);
 
 impl SchemaDecoder for RegistryAdapter {
@@ -172,39 +164,6 @@ impl SchemaDecoder for RegistryAdapter {
     }
 }
 
-impl SchemaBackup for RegistryAdapter {
-    fn save<'a>(&'a self, tier: &'a BrokerTier) -> CallFuture<'a, ()> {
-        self.0.maintain_copies(tier)
-    }
-
-    fn reserve_ids<'a>(
-        &'a self,
-        caller: &'a Caller,
-        tier: &'a BrokerTier,
-        owner: &'a str,
-    ) -> CallFuture<'a, ()> {
-        self.0.reserve_ids(caller, tier, owner)
-    }
-
-    fn restore<'a>(
-        &'a self,
-        caller: &'a Caller,
-        tier: &'a BrokerTier,
-        sources: &'a BTreeMap<String, Vec<String>>,
-        is_dry_run: bool,
-    ) -> CallFuture<'a, RestoredSchemas> {
-        Box::pin(async move {
-            let (added_schemas, warnings) = self.0.restore(caller, tier, sources, is_dry_run).await?;
-            Ok(RestoredSchemas {
-                added_schemas,
-                skipped_subjects: warnings.skipped_subjects,
-                skipped_settings: warnings.skipped_settings,
-                ambiguous_ids: warnings.ambiguous_ids,
-            })
-        })
-    }
-}
-
 /// Groups and queues, as the importer of offsets uses them.
 struct GroupsAdapter {
     groups: Arc<Groups>,
@@ -216,13 +175,9 @@ impl GroupStore for GroupsAdapter {
         &'a self,
         caller: &'a Caller,
         request: v1::CommitOffsetsRequest,
-        rule: ImportRule,
+        stage: MirroredOffsets,
     ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
-        match rule {
-            ImportRule::Awaited => self.groups.restore_offsets(caller, request),
-            ImportRule::IfUnread => without_charge(self.groups.commit_offsets(caller, request)),
-            ImportRule::Mirrored(stage) => self.groups.mirror_offsets(caller, request, stage),
-        }
+        self.groups.mirror_offsets(caller, request, stage)
     }
 
     fn list_groups<'a>(
@@ -273,7 +228,11 @@ struct MirrorAdapter {
 }
 
 impl Destination for MirrorAdapter {
-    fn copy_schemas<'a>(&'a self, caller: &'a Caller, source: SourceRegistry) -> CallFuture<'a, Vec<String>> {
+    fn copy_schemas<'a>(
+        &'a self,
+        caller: &'a Caller,
+        source: SourceRegistry,
+    ) -> CallFuture<'a, MirrorDifferences> {
         self.schemas.mirror(caller, source)
     }
 

@@ -1,7 +1,7 @@
 //! Running consumers get their saved offsets, in the same cluster and in a new one.
 
 use super::*;
-use crate::harness::{Commands, RunningCommand, StoreFault, StoreProxy, copy_folder};
+use crate::harness::{Commands, RunningCommand, StoreFault, StoreProxy, Transactional, copy_folder, repeated};
 use crate::schemas::{numbered, register};
 use std::collections::HashSet;
 use std::fs;
@@ -131,6 +131,33 @@ fn await_checkpoint(store: &Store, texts: &[&str]) {
         let content = String::from_utf8_lossy(&fs::read(&newest).ok()?).into_owned();
         (newest.to_str()?.ends_with("whole") && texts.iter().all(|text| content.contains(text))).then_some(())
     });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn the_offset_of_a_transaction_is_saved_only_after_its_commit() {
+    let store = Store::folder();
+    let cluster = with_saved_group(&store);
+    let api = cluster.api(1).await;
+    let mut producer = Transactional::open(&api, "job").await;
+    let offset = v1::OffsetToCommit { topic: "t".to_owned(), offset: 80, ..Default::default() };
+    let commit =
+        v1::CommitOffsetsRequest { group_id: "g".to_owned(), offsets: vec![offset], ..Default::default() };
+    let add = v1::AddOffsetsRequest {
+        transactional_id: producer.transactional_id.clone(),
+        producer_id: producer.producer_id,
+        producer_epoch: producer.producer_epoch,
+        commit: Some(commit),
+    };
+    repeated(async || api.transactions.clone().add_offsets(add.clone()).await).await.unwrap();
+    // The second of these checkpoints has begun after the transaction's offset was stored.
+    for later in ["70", "71"] {
+        let reset = ["group", "reset-offsets", "later", "--topic", "t", "--to-offset", later, "--execute"];
+        cluster.cli(&reset).run().ok();
+        await_checkpoint(&store, &[r#""offset":60"#, &format!(r#""offset":{later}"#)]);
+    }
+    producer.commit().await.unwrap();
+    await_checkpoint(&store, &[r#""offset":80"#]);
 }
 
 /// Waits until a saved state has this end of `t`.

@@ -368,3 +368,24 @@ impl FoundOffset {
         self.offset.ok_or_else(|| errors::internal("an offset is missing", "the leader has sent none"))
     }
 }
+
+/// The end of each of any number of partitions. `None` if its leader does not report it within five seconds.
+pub async fn find_ends(
+    logs: &dyn Logs,
+    partitions: &[PartitionRef],
+    isolation: Isolation,
+) -> Vec<Option<FoundOffset>> {
+    const LOOKUP_TIME: Duration = Duration::from_secs(5);
+    let mut ends = Vec::new();
+    for some in partitions.chunks(MAX_PARTITIONS) {
+        let request = OffsetsRequest {
+            partitions: some.to_vec(),
+            query: OffsetQuery::Latest,
+            isolation,
+            deadlines: Deadlines::of_listing(some.len(), Instant::now() + LOOKUP_TIME),
+        };
+        let mut results = logs.offsets(request).await.unwrap_or_default().into_iter();
+        ends.extend(some.iter().map(|_| results.next().and_then(Result::ok)));
+    }
+    ends
+}

@@ -1,12 +1,9 @@
 //! [`LogEnds`]: where the logs at the origin ended, and whether this cluster's logs have reached that.
 
-use crate::{OffsetImporter, READ_TIME};
+use crate::OffsetImporter;
 use std::collections::BTreeMap;
-use thalweg_cluster_logs::logs::{
-    Deadlines, FoundOffset, Isolation, MAX_PARTITIONS, OffsetQuery, OffsetsRequest, PartitionRef,
-};
+use thalweg_cluster_logs::logs::{Isolation, PartitionRef, find_ends};
 use thalweg_types::{Offset, PartitionId, TopicId};
-use tokio::time::Instant;
 
 /// The ends of partitions at the origin, by the name of the topic.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -63,7 +60,7 @@ impl OffsetImporter {
                 partitions.push(PartitionRef { topic: name.clone(), topic_id: Some(topic.id), index });
             }
         }
-        let found = self.find_ends(&partitions, isolation).await;
+        let found = find_ends(&*self.logs, &partitions, isolation).await;
         let mut behind: BTreeMap<&str, i64> = BTreeMap::new();
         for ((name, end), found) in wanted.into_iter().zip(found) {
             let own = found.and_then(|found| found.offset);
@@ -73,25 +70,5 @@ impl OffsetImporter {
             }
         }
         behind
-    }
-
-    /// The end of each of this cluster's partitions. `None` if its leader does not report it.
-    pub(crate) async fn find_ends(
-        &self,
-        partitions: &[PartitionRef],
-        isolation: Isolation,
-    ) -> Vec<Option<FoundOffset>> {
-        let mut ends = Vec::new();
-        for some in partitions.chunks(MAX_PARTITIONS) {
-            let request = OffsetsRequest {
-                partitions: some.to_vec(),
-                query: OffsetQuery::Latest,
-                isolation,
-                deadlines: Deadlines::of_listing(some.len(), Instant::now() + READ_TIME),
-            };
-            let mut results = self.logs.offsets(request).await.unwrap_or_default().into_iter();
-            ends.extend(some.iter().map(|_| results.next().and_then(Result::ok)));
-        }
-        ends
     }
 }

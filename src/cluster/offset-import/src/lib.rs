@@ -1,24 +1,22 @@
-//! Carries the offsets of groups between clusters and object stores (design/tasks.md).
+//! Imports the offsets that a mirror has read over Kafka's protocol (design/tasks.md).
 //!
 //! **An offset must never arrive before its group's output.** Otherwise an input counts as processed although its
 //! result is missing. Nobody knows which topics a group writes to, so the rule covers all logs:
 //!
 //! ```text
-//!   at the origin        read the offsets, and then the ends of all logs        export
+//!   at the origin        read the offsets, and then the ends of all logs
 //!   at the destination   wait until the logs have these ends ─► OutputPresent   barrier
 //!                        commit the offsets                                     import
 //! ```
 #![forbid(unsafe_code)]
 
 mod barrier;
-mod export;
 mod import;
 mod queues;
 mod store;
 
 pub use barrier::{LogEnds, OutputPresent, TopicEnds};
-pub use export::{Export, ExportGaps, OffsetsWithoutEnds};
-pub use import::{GroupOffsets, ImportRule};
+pub use import::GroupOffsets;
 pub use store::GroupStore;
 
 use std::sync::Arc;
@@ -34,10 +32,8 @@ const PARALLEL_GROUPS: usize = 32;
 const OFFSETS_PER_REQUEST: usize = 100;
 /// The time limit of a call that changes a group. It is long enough for a change of coordinator.
 const CHANGE_TIME: Duration = Duration::from_secs(15);
-/// The time limit of a call that reads offsets or the ends of logs.
-const READ_TIME: Duration = Duration::from_secs(5);
 
-/// Imports, exports and deletes the offsets of this cluster's groups and queues, with a broker's permissions.
+/// Imports and deletes the offsets of this cluster's groups and queues, with a broker's permissions.
 pub struct OffsetImporter {
     local: Arc<LocalBroker>,
     logs: Arc<dyn Logs>,

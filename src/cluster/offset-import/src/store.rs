@@ -1,8 +1,8 @@
 //! [`GroupStore`]: the calls about groups and queues that the importer makes.
 
-use crate::ImportRule;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
+use thalweg_proto::internal::v1::MirroredOffsets;
 use thalweg_proto::v1;
 
 /// The groups and queues of this cluster.
@@ -24,12 +24,12 @@ pub trait GroupStore: Send + Sync {
         request: v1::FetchOffsetsRequest,
     ) -> CallFuture<'a, v1::FetchOffsetsResponse>;
 
-    /// Commits those of the offsets that `rule` admits. With [`ImportRule::IfUnread`], it serves CommitOffsets.
+    /// Commits the offsets in the mirrored topics that are at this stage.
     fn commit_offsets<'a>(
         &'a self,
         caller: &'a Caller,
         request: v1::CommitOffsetsRequest,
-        rule: ImportRule,
+        stage: MirroredOffsets,
     ) -> CallFuture<'a, v1::CommitOffsetsResponse>;
 
     /// Serves ResetOffsets.

@@ -6,18 +6,23 @@
 //! ```
 //! A backup supplies the [`Cut`], and calls [`States::transfer`] when the topics have all their records. Tiered storage
 //! exports from a [`LiveCut`], and stores the parts until a restore imports them. A mirror gives its source's parts
-//! to a [`Replacement`]. None of them knows what the parts mean. Stored parts must stay readable.
+//! to a [`Replacement`]. None of them knows what the parts mean, except for the offsets in a [`SavedGroup`]. Stored
+//! parts must stay readable.
 #![forbid(unsafe_code)]
 
 mod access;
 mod cut;
+mod groups;
 mod live;
 mod mirrored;
+mod stored;
 
 pub use access::{DenyRules, protect_copy};
 pub use cut::{Cut, OpenTransaction, records_of, replay, shards, unreadable};
+pub use groups::{SavedGroup, SavedOffset};
 pub use live::LiveCut;
 pub use mirrored::{Mirrored, Replaced, Replacement};
+pub use stored::{Requester, RestoredSchemas, StoredCut};
 
 use bytes::Bytes;
 use futures_util::future::try_join;
@@ -28,6 +33,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
+use thalweg_cluster_logs::local::partitions::BrokerTier;
 use thalweg_proto::ApiError;
 use thalweg_types::batch::RecordView;
 use thalweg_types::internal_topics::{DELAYED_TOPIC, OFFSETS_TOPIC, SCHEMAS_TOPIC};
@@ -74,6 +80,11 @@ impl StateKind {
             StateKind::Queues => "queues",
             StateKind::DelayedRecords => "delayed-records",
         }
+    }
+
+    /// Whether its feature saves it before each upload to tiered storage, and exports it from a [`StoredCut`].
+    pub const fn is_saved_before_uploads(self) -> bool {
+        matches!(self, StateKind::Schemas)
     }
 
     /// The internal topic that stores it. `None`: it is in the metadata.
@@ -125,9 +136,28 @@ pub struct Import<'a> {
     pub is_ahead: bool,
     /// `None`: all groups and queues return as they were saved.
     pub readers: Option<&'a dyn ChosenReaders>,
+    /// Whether the restore of the topics has ended. Then only groups that have not read them get their offsets.
+    pub is_in_use: bool,
+    /// `None`: the import has a broker's permissions.
+    pub requester: Option<&'a Requester>,
 }
 
-/// The groups and queues of a restore that chooses the groups' offsets, and commits them too.
+impl<'a> Import<'a> {
+    /// Imports the state of these topics as it was saved.
+    pub fn of(topics: &'a [TopicCopy], mode: Mode) -> Import<'a> {
+        Import {
+            topics,
+            mode,
+            is_whole: false,
+            is_ahead: false,
+            readers: None,
+            is_in_use: false,
+            requester: None,
+        }
+    }
+}
+
+/// The groups and queues of a restore that chooses the groups' offsets, and imports them afterwards.
 pub trait ChosenReaders: Sync {
     /// The offset at which a group resumes. `None` if the group is left out.
     fn offset_of_group(&self, id: &str, topic: &TopicCopy, partition: PartitionId) -> Option<Offset>;
@@ -147,8 +177,19 @@ pub trait TopicState: Send + Sync {
     /// Sends the state that these topics have in a cut. The same cut always gives the same parts.
     fn export<'a>(&'a self, cut: &'a dyn Cut, topics: &'a [TopicCopy], parts: Parts) -> CallFuture<'a, ()>;
 
+    /// Checks the copies of a kind that [is saved before uploads](StateKind::is_saved_before_uploads), and renews
+    /// them. One broker calls this regularly.
+    fn maintain_stored<'a>(&'a self, _tier: &'a BrokerTier) -> CallFuture<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Sends the state that those copies have.
+    fn export_stored<'a>(&'a self, _cut: StoredCut<'a>, _parts: Parts) -> CallFuture<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Imports the next part of an export. All parts can be imported again from the first on, also by two brokers
-    /// at once. A late call changes nothing in a topic whose restore has ended.
+    /// at once. Without [`Import::is_in_use`], a late call changes nothing in a topic whose restore has ended.
     fn import<'a>(&'a self, part: Bytes, import: Import<'a>) -> CallFuture<'a, ()>;
 
     /// Called when the topics have got all the saved state that they get, also if that is none. It can be repeated like
@@ -253,22 +294,40 @@ impl States {
             if !kinds.contains(kind) || (mode == Mode::Check && !state.can_conflict()) {
                 continue;
             }
-            let (parts, mut receiver) = Parts::channel();
-            let import = async move {
-                while let Some(part) = receiver.recv().await {
-                    state
-                        .import(
-                            part,
-                            Import { topics, mode, is_whole: false, is_ahead: false, readers: None },
-                        )
-                        .await?;
-                }
-                Ok(())
-            };
+            let (parts, receiver) = Parts::channel();
+            let import = import_all(&**state, receiver, Import::of(topics, mode));
             try_join(import, state.export(cut, topics, parts)).await?;
         }
         Ok(())
     }
+
+    /// Calls [`TopicState::maintain_stored`] of all features.
+    pub async fn maintain_stored(&self, tier: &BrokerTier) -> Result<(), ApiError> {
+        for (_, state) in &self.0 {
+            state.maintain_stored(tier).await?;
+        }
+        Ok(())
+    }
+
+    /// Exports the state that features have saved before uploads, and imports it.
+    pub async fn transfer_stored(&self, cut: StoredCut<'_>, import: Import<'_>) -> Result<(), ApiError> {
+        for (_, state) in &self.0 {
+            let (parts, receiver) = Parts::channel();
+            try_join(import_all(&**state, receiver, import), state.export_stored(cut, parts)).await?;
+        }
+        Ok(())
+    }
+}
+
+async fn import_all(
+    state: &dyn TopicState,
+    mut parts: mpsc::Receiver<Bytes>,
+    import: Import<'_>,
+) -> Result<(), ApiError> {
+    while let Some(part) = parts.recv().await {
+        state.import(part, import).await?;
+    }
+    Ok(())
 }
 
 /// The caller of one call of an import.

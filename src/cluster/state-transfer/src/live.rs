@@ -15,6 +15,8 @@ use thalweg_cluster_logs::{CallFuture, Logs};
 use thalweg_metadata::MetadataImage;
 use thalweg_proto::ApiError;
 use thalweg_types::access::AccessRule;
+use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::shard::shard_of;
 use thalweg_types::transaction::Outcome;
 use thalweg_types::{ErrorCode, Offset, PartitionId, Timestamp, TopicId};
 use tokio::time::Instant;
@@ -34,18 +36,30 @@ pub struct LiveCut<'a> {
     image: Arc<MetadataImage>,
     read_bytes: AtomicUsize,
     has_reader: ReaderChoice<'a>,
+    /// The only shard of `__consumer_offsets` that the cut has. `None`: it has all.
+    only_shard: Option<PartitionId>,
 }
 
 impl<'a> LiveCut<'a> {
     /// Reads nothing yet.
     pub fn new(logs: &'a dyn Logs, image: Arc<MetadataImage>) -> LiveCut<'a> {
-        LiveCut { logs, image, read_bytes: AtomicUsize::new(0), has_reader: &|_| Ok(true) }
+        LiveCut { logs, image, read_bytes: AtomicUsize::new(0), has_reader: &|_| Ok(true), only_shard: None }
     }
 
     /// The same cut with only some groups and queues.
     #[must_use]
     pub fn with_readers(self, has_reader: ReaderChoice<'a>) -> LiveCut<'a> {
         LiveCut { has_reader, ..self }
+    }
+
+    /// The same cut with the groups and queues of one shard, which can be read while others cannot.
+    #[must_use]
+    pub fn with_shard(self, shard: PartitionId) -> LiveCut<'a> {
+        LiveCut { only_shard: Some(shard), ..self }
+    }
+
+    fn has_shard(&self, topic: &str, shard: PartitionId) -> bool {
+        topic != OFFSETS_TOPIC || self.only_shard.is_none_or(|only| only == shard)
     }
 
     /// The bytes that exports have read so far.
@@ -110,6 +124,10 @@ impl Cut for LiveCut<'_> {
     }
 
     fn has_reader(&self, id: &str) -> Result<bool, ApiError> {
+        let shards = i32::try_from(self.shard_count(OFFSETS_TOPIC)).unwrap_or(i32::MAX);
+        if self.only_shard.is_some_and(|only| only != shard_of(id, shards)) {
+            return Ok(false);
+        }
         (self.has_reader)(id)
     }
 
@@ -118,15 +136,19 @@ impl Cut for LiveCut<'_> {
     }
 
     fn read<'a>(&'a self, topic: &'a str, shard: PartitionId) -> BoxStream<'a, Result<Bytes, ApiError>> {
+        if !self.has_shard(topic, shard) {
+            return stream::empty().boxed();
+        }
         let partition = move || PartitionRef::named(topic, shard);
         let read_to =
             move |end| stream::try_unfold(Offset::ZERO..end, move |rest| self.read_next(partition(), rest));
         stream::once(self.high_watermark(partition())).map_ok(read_to).try_flatten().boxed()
     }
 
-    /// The reads have no markers, and no batches of aborted or open transactions.
-    fn outcome<'a>(&'a self, _: &'a str, _: PartitionId, _: OpenTransaction) -> CallFuture<'a, Outcome> {
-        Box::pin(async { Ok(Outcome::Commit) })
+    /// The reads have no markers, and no batches of aborted or open transactions. But pending offsets are plain
+    /// records, whose transaction may still abort.
+    fn outcome<'a>(&'a self, topic: &'a str, _: PartitionId, _: OpenTransaction) -> CallFuture<'a, Outcome> {
+        Box::pin(async move { Ok(if topic == OFFSETS_TOPIC { Outcome::Abort } else { Outcome::Commit }) })
     }
 
     fn early_end(&self, _: &str, _: PartitionId) -> Option<(TopicId, Offset)> {

@@ -1,6 +1,6 @@
 //! [`Backups`]: saves the descriptions of topics, a checkpoint with the offsets of their groups, and their state.
 
-use crate::offsets::{Snapshot, save_checkpoint};
+use crate::offsets::{LiveOffsets, Snapshot, save_checkpoint};
 use crate::rounds::Round;
 use crate::state::StateSaver;
 use crate::{AT_ONCE, Tiering, api_error};
@@ -44,8 +44,10 @@ impl Backups {
     ) -> Result<(), ApiError> {
         // Progress is read before its output: the offsets of groups, then queues and delayed records, then the ends.
         let taken_at = tiering.local.context.clock.now();
-        let offsets = tiering.offsets.begin_export(&round.image, TopicImage::uses_tier).await;
-        let exported = if round.may_add_checkpoint() {
+        let offsets = LiveOffsets::export(tiering, &round.image, TopicImage::uses_tier).await;
+        self.state.count_read(offsets.read_bytes);
+        // A shard that has just failed would only delay the checkpoint.
+        let exported = if round.may_add_checkpoint() && offsets.failed_shards.is_empty() {
             self.state.export(tiering, tier, &round.image).await
         } else {
             Ok(None)

@@ -6,7 +6,6 @@
 
 mod backup;
 pub mod histories;
-mod hooks;
 mod list;
 mod offsets;
 mod purge;
@@ -18,7 +17,6 @@ mod skip;
 mod state;
 mod watch;
 
-pub use hooks::{RestoredSchemas, SchemaBackup};
 pub use watch::check_at_start;
 
 use std::sync::Arc;
@@ -26,7 +24,6 @@ use thalweg_cluster_logs::local::partitions::BrokerTier;
 use thalweg_cluster_logs::{LocalBroker, Logs};
 use thalweg_cluster_tasks::ClusterTasks;
 use thalweg_object_store::{StoreLocation, TierError};
-use thalweg_offset_import::OffsetImporter;
 use thalweg_proto::ApiError;
 use thalweg_state_transfer::States;
 use thalweg_types::ErrorCode;
@@ -51,8 +48,6 @@ pub struct Tiering {
     logs: Arc<dyn Logs>,
     states: States,
     tasks: Arc<ClusterTasks>,
-    offsets: Arc<OffsetImporter>,
-    schemas: Arc<dyn SchemaBackup>,
     settings: TieringSettings,
     restores: restore::Jobs,
 }
@@ -64,11 +59,9 @@ impl Tiering {
         logs: Arc<dyn Logs>,
         states: States,
         tasks: Arc<ClusterTasks>,
-        offsets: Arc<OffsetImporter>,
-        schemas: Arc<dyn SchemaBackup>,
         settings: TieringSettings,
     ) -> Tiering {
-        Tiering { local, logs, states, tasks, offsets, schemas, settings, restores: restore::Jobs::default() }
+        Tiering { local, logs, states, tasks, settings, restores: restore::Jobs::default() }
     }
 
     /// Errors: `UNSUPPORTED` if this broker has no object store.

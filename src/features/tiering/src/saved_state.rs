@@ -68,11 +68,10 @@ impl StateImport<'_> {
         }
         for (owner, state, topics) in by_state {
             let import = Import {
-                topics: &topics,
-                mode: self.mode,
                 is_whole: self.is_whole,
                 is_ahead,
                 readers: Some(self.readers),
+                ..Import::of(&topics, self.mode)
             };
             self.import_state(owner, state, kind, import).await?;
         }

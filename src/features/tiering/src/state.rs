@@ -40,7 +40,8 @@ pub(crate) struct StateSaver {
     awaited: Option<(CheckpointId, SavedState)>,
     /// The last state before which all others are deleted.
     oldest: Option<CheckpointId>,
-    pause: Duration,
+    /// How much the exports have read since the last pause.
+    read_bytes: usize,
 }
 
 /// A state whose parts are stored, but not yet its index.
@@ -94,8 +95,7 @@ impl StateSaver {
 
         let cut = LiveCut::new(&*tiering.logs, Arc::clone(image));
         let stored = self.store_parts(tiering, tier, &cut, &topics, &mut exported).await;
-        let pause = Duration::from_secs((cut.read_bytes() / READ_BYTES_PER_SECOND) as u64);
-        self.pause = pause.min(tier.long_interval() * MAX_PAUSED_ROUNDS);
+        self.count_read(cut.read_bytes());
         if stored.is_err() {
             exported.discard(tier).await;
         }
@@ -110,8 +110,7 @@ impl StateSaver {
         topics: &[TopicCopy],
         exported: &mut Exported,
     ) -> Result<(), ApiError> {
-        // The registry is saved before each upload.
-        for kind in StateKind::ALL.into_iter().filter(|kind| *kind != StateKind::Schemas) {
+        for kind in StateKind::ALL.into_iter().filter(|kind| !kind.is_saved_before_uploads()) {
             let (parts, mut receiver) = Parts::channel();
             let store = async {
                 let mut next = Vec::new();
@@ -205,14 +204,20 @@ impl StateSaver {
         }
     }
 
+    /// Lengthens the next pause.
+    pub fn count_read(&mut self, bytes: usize) {
+        self.read_bytes += bytes;
+    }
+
     /// How long the next export should wait.
-    pub fn take_pause(&mut self) -> Duration {
-        std::mem::take(&mut self.pause)
+    pub fn take_pause(&mut self, tier: &BrokerTier) -> Duration {
+        let seconds = std::mem::take(&mut self.read_bytes) / READ_BYTES_PER_SECOND;
+        Duration::from_secs(seconds as u64).min(tier.long_interval() * MAX_PAUSED_ROUNDS)
     }
 }
 
 /// A topic whose whole state is exported.
-fn as_itself(topic: &TopicImage) -> TopicCopy {
+pub(crate) fn as_itself(topic: &TopicImage) -> TopicCopy {
     TopicCopy {
         source_name: topic.name.clone(),
         source_id: topic.id,

@@ -261,14 +261,14 @@ impl Tiering {
             let result = backups.save(self, tier, &round).await;
             schedule.finish(&result);
             task.end_attempt(&result);
-            tokio::time::sleep(backups.state.take_pause()).await;
+            tokio::time::sleep(backups.state.take_pause(tier)).await;
         }
     }
 
     async fn save_schemas(&self, tier: &BrokerTier, task: &ClusterTask<'_>, mut schedule: RoundSchedule<'_>) {
         loop {
             schedule.next().await;
-            let result = self.schemas.save(tier).await.map_err(|error| error.message);
+            let result = self.states.maintain_stored(tier).await.map_err(|error| error.message);
             schedule.finish(&result);
             task.end_attempt(&result);
         }

@@ -1,19 +1,22 @@
 //! [`MemoryGroups`]: the committed offsets of groups in memory, for tests that have no coordinator.
 #![forbid(unsafe_code)]
 
+mod state;
+
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::future::ready;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_offset_import::{GroupStore, ImportRule};
+use thalweg_offset_import::GroupStore;
+use thalweg_proto::internal::v1::MirroredOffsets;
 use thalweg_proto::{ApiError, v1};
 use thalweg_types::ErrorCode;
 
 /// The offsets of one group, by topic and partition.
 type Offsets = BTreeMap<(String, i32), i64>;
 
-/// Groups without members. They take every offset under every [`ImportRule`]. There are no queues.
+/// Groups without members. They take every offset. There are no queues.
 #[derive(Default)]
 pub struct MemoryGroups {
     groups: Mutex<BTreeMap<String, Offsets>>,
@@ -36,7 +39,7 @@ impl MemoryGroups {
         self.groups.lock().remove(group);
     }
 
-    /// Lets all calls about a group fail, until [`repair`](Self::repair). The empty id stands for ListGroups.
+    /// Lets all calls about a group fail, and the exports of its shard, until [`repair`](Self::repair).
     pub fn fail(&self, group: &str, error: ApiError) {
         self.failures.lock().insert(group.to_owned(), error);
     }
@@ -74,7 +77,7 @@ impl GroupStore for MemoryGroups {
     ) -> CallFuture<'a, v1::ListGroupsResponse> {
         let listed = |id: &String| v1::ListedGroup { group_id: id.clone(), ..Default::default() };
         let groups = self.groups.lock().keys().map(listed).collect();
-        self.serve("", || Ok(v1::ListGroupsResponse { groups, ..Default::default() }))
+        Box::pin(ready(Ok(v1::ListGroupsResponse { groups, ..Default::default() })))
     }
 
     fn fetch_offsets<'a>(
@@ -99,7 +102,7 @@ impl GroupStore for MemoryGroups {
         &'a self,
         _: &'a Caller,
         request: v1::CommitOffsetsRequest,
-        _: ImportRule,
+        _: MirroredOffsets,
     ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
         self.serve(&request.group_id, || {
             for one in &request.offsets {

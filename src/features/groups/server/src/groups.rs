@@ -95,15 +95,6 @@ impl Groups {
         Box::pin(member::commit_at_once(self, caller, request))
     }
 
-    /// Commits those of the saved offsets for which the group waits, also if it has members. Only for brokers.
-    pub fn restore_offsets<'a>(
-        &'a self,
-        caller: &'a Caller,
-        request: v1::CommitOffsetsRequest,
-    ) -> CallFuture<'a, v1::CommitOffsetsResponse> {
-        Box::pin(call::restore(self, caller, request, None, MirroredOffsets::Unspecified))
-    }
-
     /// Gives a group the offsets that a mirror has copied, unless it has moved to this cluster.
     pub fn mirror_offsets<'a>(
         &'a self,

@@ -1,6 +1,6 @@
 //! Lets the groups of mirror topics follow their source's filters and deletions. The mirror commits the offsets.
 
-use crate::state::{SavedGroup, SavedShard, has_only_filter};
+use crate::state::{SavedShard, has_only_filter};
 use crate::{Groups, call};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_group_rules::CommittedOffset;
 use thalweg_proto::internal::v1::{MirroredOffsets, RestoreOffsets};
 use thalweg_proto::{ApiError, v1};
-use thalweg_state_transfer::{Cut, Mirrored, Replaced, Replacement, TopicCopy, caller, decode_part, shards};
+use thalweg_state_transfer::{
+    Cut, Mirrored, Replaced, Replacement, SavedGroup, TopicCopy, caller, decode_part, shards,
+};
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
 use thalweg_types::successor::MirrorEra;
 use thalweg_types::{ErrorCode, PartitionId, TopicId};
@@ -33,8 +35,8 @@ struct Difference {
     removed: BTreeSet<(TopicId, PartitionId)>,
     /// Whether the group has a filter here, and no offsets.
     has_only_filter: bool,
-    /// Whether it has an offset in a topic of a failback, and the source may never have got it.
-    is_from_before_failback: bool,
+    /// Whether it has an offset in a topic that a forced failover has moved, so that the source may never have got it.
+    is_from_before_failover: bool,
 }
 
 impl<'a> MirroredGroups<'a> {
@@ -46,25 +48,26 @@ impl<'a> MirroredGroups<'a> {
     ) -> Result<MirroredGroups<'a>, ApiError> {
         let topics = BTreeMap::from_iter(mirrored.topics.iter().map(|topic| (&topic.name, topic)));
         let image = groups.context.metadata.snapshot();
-        let era_of = |topic: &TopicCopy| Some(image.topic_by_id(topic.id)?.mirror.as_ref()?.era());
-        let is_copied = |topic: &TopicCopy, offset: &CommittedOffset| {
-            offset.is_of(topic.id)
-                && (offset.is_mirrored || era_of(topic).is_some_and(|era| era.has_moved(offset.at)))
-        };
         let mut all = BTreeMap::new();
         for shard in shards(own, OFFSETS_TOPIC) {
             for (id, group) in SavedShard::load(own, shard).await?.groups {
                 if !own.has_reader(id.as_str())? {
                     continue;
                 }
+                let era_of =
+                    |topic: &TopicCopy| Some(image.topic_by_id(topic.id)?.mirror.as_ref()?.era(id.as_str()));
+                let is_copied = |topic: &TopicCopy, offset: &CommittedOffset| {
+                    offset.is_of(topic.id)
+                        && era_of(topic).is_some_and(|era| era.shares_offset(offset.at, offset.is_mirrored))
+                };
                 let copied = group.offsets.iter().filter_map(|((name, partition), offset)| {
                     let topic = topics.get(name).filter(|topic| is_copied(topic, offset))?;
                     Some((topic.source_id, *partition))
                 });
                 let mut read_topics = group.offsets.keys().filter_map(|(name, _)| topics.get(name));
                 let difference = Difference {
-                    is_from_before_failback: read_topics
-                        .any(|topic| era_of(topic).is_some_and(MirrorEra::may_have_unmoved_readers)),
+                    is_from_before_failover: read_topics
+                        .any(|topic| era_of(topic).is_some_and(MirrorEra::follows_failover)),
                     removed: copied.collect(),
                     has_only_filter: has_only_filter(&group),
                     own_filter: group.filter,
@@ -78,11 +81,11 @@ impl<'a> MirroredGroups<'a> {
 
     /// Returns notes about what the group keeps.
     async fn change(&self, id: &str, difference: &Difference) -> Result<Vec<String>, ApiError> {
-        let Difference { own_filter, source_filter, removed, has_only_filter, is_from_before_failback } =
+        let Difference { own_filter, source_filter, removed, has_only_filter, is_from_before_failover } =
             difference;
         let filter = source_filter.clone().filter(|filter| filter != own_filter);
         if filter.is_none() && removed.is_empty() {
-            if *is_from_before_failback && source_filter.is_none() {
+            if *is_from_before_failover && source_filter.is_none() {
                 return Ok(vec![format!(
                     "group {id} stays, although the source lacks it; if it was deleted there, delete it here"
                 )]);
@@ -127,7 +130,7 @@ impl Replacement for MirroredGroups<'_> {
                 continue;
             }
             let difference = self.all.entry(id).or_default();
-            difference.source_filter = Some(filter);
+            difference.source_filter = filter;
             for offset in offsets {
                 difference.removed.remove(&(offset.topic, offset.partition));
             }

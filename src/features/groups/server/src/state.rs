@@ -4,44 +4,25 @@ use crate::mirrored::MirroredGroups;
 use crate::{Groups, call};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use thalweg_cluster_logs::CallFuture;
 use thalweg_group_rules::records::GroupValue;
 use thalweg_group_rules::{Change, CommittedOffset, Group, GroupRecord};
 use thalweg_proto::internal::v1::MirroredOffsets;
 use thalweg_proto::{ApiError, v1};
 use thalweg_state_transfer::{
-    Cut, Import, Mirrored, Mode, OpenTransaction, Parts, Replacement, StateRecord, TopicCopy, TopicState,
-    caller, decode_part, encode_part, replay, shards,
+    Cut, Import, Mirrored, Mode, OpenTransaction, Parts, Replacement, SavedGroup, SavedOffset, StateRecord,
+    TopicCopy, TopicState, caller, decode_part, encode_part, replay, shards,
 };
 use thalweg_types::group::GroupId;
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
 use thalweg_types::transaction::{EndMarker, UNKNOWN_MARKER};
-use thalweg_types::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, Timestamp, TopicId, TopicName};
+use thalweg_types::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, Timestamp, TopicName};
 
 /// The most offsets in one call. With the longest metadata that Kafka allows, it has less than 4 MiB.
 const OFFSETS_PER_CALL: usize = 100;
 /// The number of calls in a part. They run at the same time.
 const CALLS_PER_PART: usize = 32;
-
-/// Some offsets of a group. A part is a list of these.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct SavedGroup {
-    pub id: String,
-    pub filter: String,
-    /// Empty if the group has a filter, and has not read any topic yet.
-    pub offsets: Vec<SavedOffset>,
-}
-
-#[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct SavedOffset {
-    pub topic: TopicId,
-    pub partition: PartitionId,
-    offset: Offset,
-    leader_epoch: LeaderEpoch,
-    metadata: String,
-}
 
 impl TopicState for Groups {
     fn export<'a>(&'a self, cut: &'a dyn Cut, topics: &'a [TopicCopy], parts: Parts) -> CallFuture<'a, ()> {
@@ -52,7 +33,7 @@ impl TopicState for Groups {
                 for (id, group) in SavedShard::load(cut, shard).await?.groups {
                     let with = |offsets: &[SavedOffset]| SavedGroup {
                         id: id.to_string(),
-                        filter: group.filter.clone(),
+                        filter: Some(group.filter.clone()),
                         offsets: offsets.to_vec(),
                     };
                     let offsets = offsets_in(&group, &topics);
@@ -115,27 +96,77 @@ async fn import_group(groups: &Groups, saved: &SavedGroup, import: Import<'_>) -
             leader_epoch: (epoch != LeaderEpoch::NONE).then(|| epoch.get()),
         })
     };
-    let mut offsets = Vec::from_iter(saved.offsets.iter().filter_map(to_commit));
-    // A restore that chooses the offsets commits them too, so only a filter is left to import.
-    if offsets.is_empty() || (import.readers.is_some() && saved.filter.is_empty()) {
+    let offsets = Vec::from_iter(saved.offsets.iter().filter_map(to_commit));
+    // A restore that chooses the offsets imports them afterwards, so only a filter is due now.
+    let has_filter = saved.filter.as_ref().is_some_and(|filter| !filter.is_empty());
+    if offsets.is_empty() || (import.readers.is_some() && !has_filter) {
         return Ok(());
     }
-    if import.mode == Mode::Check {
+    let committed = match import.mode {
         // The coordinator still checks that the id is free, or that of a group.
-        offsets.clear();
-    }
-    let request = v1::CommitOffsetsRequest { group_id: saved.id.clone(), offsets, ..Default::default() };
-    let filter = Some(saved.filter.clone());
-    let error = match call::restore(groups, &caller(), request, filter, MirroredOffsets::Unspecified).await {
-        Ok(response) => {
-            response.results.iter().find_map(|result| result.error.as_ref()).map(ApiError::from_proto)
-        }
-        Err(error) => Some(error),
+        Mode::Check => restore(groups, saved, &[]).await,
+        Mode::Apply if import.is_in_use => commit_if_unread(groups, &saved.id, &offsets).await,
+        Mode::Apply => restore_all(groups, saved, &offsets).await,
     };
-    error.map_or(Ok(()), |error| {
+    committed.map_err(|error| {
         let message = format!("the group {} cannot get its offsets: {}", saved.id, error.message);
-        Err(ApiError::new(error.code, message).with_field("without_groups"))
+        ApiError::new(error.code, message).with_field("without_groups")
     })
+}
+
+async fn restore_all(
+    groups: &Groups,
+    saved: &SavedGroup,
+    offsets: &[v1::OffsetToCommit],
+) -> Result<(), ApiError> {
+    for some in offsets.chunks(OFFSETS_PER_CALL) {
+        restore(groups, saved, some).await?;
+    }
+    Ok(())
+}
+
+/// Commits those of the offsets for which the group waits, also if it has members.
+async fn restore(
+    groups: &Groups,
+    saved: &SavedGroup,
+    offsets: &[v1::OffsetToCommit],
+) -> Result<(), ApiError> {
+    let request = commit_request(&saved.id, offsets);
+    let filter = saved.filter.clone();
+    first_refusal(&call::restore(groups, &caller(), request, filter, MirroredOffsets::Unspecified).await?)
+}
+
+/// Commits the offsets unless the group has others in their topics. It has a part of them after an import that has
+/// failed. Fails for a group with members.
+async fn commit_if_unread(groups: &Groups, id: &str, offsets: &[v1::OffsetToCommit]) -> Result<(), ApiError> {
+    let topics = BTreeSet::from_iter(offsets.iter().map(|one| one.topic.clone()));
+    let whole = |topic: String| v1::TopicPartitions { topic, ..Default::default() };
+    let request = v1::FetchOffsetsRequest {
+        group_id: id.to_owned(),
+        topics: topics.into_iter().map(whole).collect(),
+        require_stable: Some(true),
+        ..Default::default()
+    };
+    let (present, _) = groups.fetch_offsets(&caller(), request).await?;
+    let imported = BTreeSet::from_iter(offsets.iter().map(|one| (&one.topic, one.partition, one.offset)));
+    let is_imported = |one: &v1::CommittedOffset| imported.contains(&(&one.topic, one.partition, one.offset));
+    if present.offsets.len() == imported.len() || !present.offsets.iter().all(is_imported) {
+        return Ok(());
+    }
+    for some in offsets.chunks(OFFSETS_PER_CALL) {
+        let (response, _) = groups.commit_offsets(&caller(), commit_request(id, some)).await?;
+        first_refusal(&response)?;
+    }
+    Ok(())
+}
+
+fn commit_request(id: &str, offsets: &[v1::OffsetToCommit]) -> v1::CommitOffsetsRequest {
+    v1::CommitOffsetsRequest { group_id: id.to_owned(), offsets: offsets.to_vec(), ..Default::default() }
+}
+
+fn first_refusal(response: &v1::CommitOffsetsResponse) -> Result<(), ApiError> {
+    let refusal = response.results.iter().find_map(|result| result.error.as_ref());
+    refusal.map_or(Ok(()), |error| Err(ApiError::from_proto(error)))
 }
 
 pub(crate) fn has_only_filter(group: &Group) -> bool {

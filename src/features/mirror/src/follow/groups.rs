@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use thalweg_kafka::source::{self as wire, Code, GroupOffset, ListedGroup, shown};
-use thalweg_offset_import::{GroupOffsets, ImportRule, LogEnds, OutputPresent};
+use thalweg_offset_import::{GroupOffsets, LogEnds, OutputPresent};
 use thalweg_proto::internal::v1::MirroredOffsets;
 use thalweg_proto::v1;
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
@@ -143,7 +143,7 @@ impl Committer {
                 }
             }
         }
-        let results = link.mirrors.offsets.import(&imports, ImportRule::Mirrored(stage), output).await;
+        let results = link.mirrors.offsets.import(&imports, stage, output).await;
         let mut findings = Findings::default();
         for ((group, import), result) in changed.into_iter().zip(imports).zip(results) {
             match result {

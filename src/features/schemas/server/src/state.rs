@@ -1,28 +1,31 @@
 //! Exports and imports the schemas of restored topics.
 
 use crate::Schemas;
-use crate::replica::Snapshot;
-use crate::rights::SubjectRights;
+use crate::copies::SavedRegistry;
+use crate::restore::{ExportedRegistry, SchemasPart};
 use crate::workers::on_worker;
 use bytes::Bytes;
 use std::time::Duration;
 use thalweg_cluster_logs::CallFuture;
+use thalweg_cluster_logs::local::partitions::BrokerTier;
 use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::{SavedSchemas, SchemaRecord};
-use thalweg_schema_rules::{Change, Draft, Registry};
+use thalweg_schema_rules::Registry;
 use thalweg_state_transfer::{
-    Cut, Import, Mirrored, Mode, Parts, Replacement, TopicCopy, TopicState, caller, malformed_part, replay,
-    shards,
+    Cut, Import, Mirrored, Parts, Replacement, Requester, StoredCut, TopicCopy, TopicState, caller,
+    decode_part, encode_part, replay, shards,
 };
+use thalweg_types::ErrorCode;
 use thalweg_types::internal_topics::SCHEMAS_TOPIC;
 use tonic_prost::prost::Message;
 
-/// The time limit of an import.
+/// The time limit of an import without a requester.
 const IMPORT_TIME: Duration = Duration::from_secs(120);
+/// The most ids that a warning names because one cluster has used them twice.
+const MAX_REUSED_IDS: usize = 20;
 
-/// The only part is the whole registry as [`SavedSchemas`], because a record can name any schema.
 impl TopicState for Schemas {
-    fn export<'a>(&'a self, cut: &'a dyn Cut, _: &'a [TopicCopy], parts: Parts) -> CallFuture<'a, ()> {
+    fn export<'a>(&'a self, cut: &'a dyn Cut, topics: &'a [TopicCopy], parts: Parts) -> CallFuture<'a, ()> {
         Box::pin(async move {
             let mut records = Vec::new();
             for shard in shards(cut, SCHEMAS_TOPIC) {
@@ -36,7 +39,37 @@ impl TopicState for Schemas {
                 replay(cut, SCHEMAS_TOPIC, shard, add).await?;
             }
             if !records.is_empty() {
-                parts.send(SavedSchemas { records }.encode_to_vec().into()).await;
+                let registry = ExportedRegistry {
+                    records: SavedSchemas { records }.encode_to_vec().into(),
+                    topics: topics.iter().map(|topic| topic.source_name.to_string()).collect(),
+                    ..ExportedRegistry::default()
+                };
+                parts
+                    .send(encode_part(&SchemasPart { registries: vec![registry], must_be_saved: false }))
+                    .await;
+            }
+            Ok(())
+        })
+    }
+
+    fn maintain_stored<'a>(&'a self, tier: &'a BrokerTier) -> CallFuture<'a, ()> {
+        self.maintain_copies(tier)
+    }
+
+    fn export_stored<'a>(&'a self, cut: StoredCut<'a>, parts: Parts) -> CallFuture<'a, ()> {
+        Box::pin(async move {
+            let mut registries = Vec::new();
+            for (owner, topics) in cut.topics {
+                if cut.is_left_out {
+                    registries.extend(self.export_ids(cut.tier, owner).await);
+                } else {
+                    registries
+                        .extend(self.export_copies(cut.tier, owner, topics).await.map_err(not_restored)?);
+                }
+            }
+            // A restore without schemas needs no coordinator.
+            if !registries.is_empty() {
+                parts.send(encode_part(&SchemasPart { registries, must_be_saved: !cut.is_left_out })).await;
             }
             Ok(())
         })
@@ -44,10 +77,12 @@ impl TopicState for Schemas {
 
     fn import<'a>(&'a self, part: Bytes, import: Import<'a>) -> CallFuture<'a, ()> {
         Box::pin(async move {
-            self.add_saved(part, import.topics, import.mode).await.map_err(|error| {
-                let message = format!("the schemas of the records cannot be restored: {}", error.message);
-                ApiError::new(error.code, message).with_field("without_schemas")
-            })
+            let broker = Requester::new(caller().with_timeout(IMPORT_TIME));
+            let requester = import.requester.unwrap_or(&broker);
+            let restored = self.restore(&requester.caller, decode_part(&part)?, import.mode).await;
+            let restored = restored.map_err(not_restored)?;
+            requester.schemas.get_or_init(|| restored);
+            Ok(())
         })
     }
 
@@ -61,30 +96,45 @@ impl TopicState for Schemas {
 }
 
 impl Schemas {
-    /// Adds what this registry lacks. Of the permanently deleted schemas, only those of the topics return.
-    async fn add_saved(&self, part: Bytes, topics: &[TopicCopy], mode: Mode) -> Result<(), ApiError> {
-        let saved = on_worker(&self.workers, move || decode(part)).await??;
-        let names = topics.iter().map(|topic| topic.source_name.to_string()).collect();
-        let required = self.subjects_of(saved.clone(), names).await?;
-        let caller = caller().with_timeout(IMPORT_TIME);
-        let access = caller.access.clone();
-        let plan = move |base: &Snapshot| {
-            let mut draft = Draft::new(&base.registry);
-            // The other registry may have given out more ids since the cut.
-            if saved.highest_id() > base.registry.highest_id() {
-                draft.add(base.registry.skip_ids(saved.highest_possible_id()))?;
-            }
-            draft.add(draft.state.restore(&saved, &required, &SubjectRights(&access))?.records)?;
-            Ok(Change { records: if mode == Mode::Apply { draft.records } else { Vec::new() }, answer: () })
+    /// What the cluster with the id `owner` has saved in the object store. `None` if that is nothing.
+    async fn export_copies(
+        &self,
+        tier: &BrokerTier,
+        owner: &str,
+        topics: &[String],
+    ) -> Result<Option<ExportedRegistry>, ApiError> {
+        let Some(saved) = self.load_all(tier, owner).await? else { return Ok(None) };
+        let SavedRegistry { registry, reused_ids, conflicting_registry } = saved;
+        if let Some(key) = conflicting_registry {
+            let message = format!("the old cluster has had two registries; {key} is that of the earlier one");
+            return Err(ApiError::new(ErrorCode::PolicyViolation, message));
+        }
+        let last_used_id = last_used_id(tier, owner, &registry);
+        let encode = move || SavedSchemas { records: registry.records() }.encode_to_vec();
+        Ok(Some(ExportedRegistry {
+            records: on_worker(&self.workers, encode).await?.into(),
+            topics: topics.to_vec(),
+            last_used_id,
+            reused_ids: reused_ids.into_iter().take(MAX_REUSED_IDS).collect(),
+        }))
+    }
+
+    /// The same without the schemas. It only keeps new ones from getting the ids that the records name.
+    async fn export_ids(&self, tier: &BrokerTier, owner: &str) -> Option<ExportedRegistry> {
+        let last_used_id = match self.load_all(tier, owner).await {
+            Ok(saved) => last_used_id(tier, owner, &saved?.registry),
+            Err(error) => self.guess_last_id(&error.message),
         };
-        self.write_in_parts(&self.replica, &caller, plan).await
+        Some(ExportedRegistry { last_used_id, ..ExportedRegistry::default() })
     }
 }
 
-fn decode(part: Bytes) -> Result<Registry, ApiError> {
-    let mut registry = Registry::default();
-    for record in SavedSchemas::decode(part).map_err(malformed_part)?.records {
-        registry.apply(&record)?;
-    }
-    Ok(registry)
+/// Another cluster may have given out more ids after its last save.
+fn last_used_id(tier: &BrokerTier, owner: &str, saved: &Registry) -> i32 {
+    if owner == tier.owner() { saved.highest_id() } else { saved.highest_possible_id() }
+}
+
+fn not_restored(error: ApiError) -> ApiError {
+    let message = format!("the schemas of the records cannot be restored: {}", error.message);
+    ApiError::new(error.code, message).with_field("without_schemas")
 }

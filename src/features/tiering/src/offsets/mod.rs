@@ -1,23 +1,30 @@
 //! Saves the offsets of groups in checkpoints, and brings them back.
 
 mod checkpoints;
+mod export;
 mod lost_topics;
 mod recover;
 mod snapshot;
 
 pub(crate) use checkpoints::{THINNING, save_checkpoint};
+pub(crate) use export::LiveOffsets;
 pub(crate) use snapshot::{Snapshot, is_uploading};
 pub(crate) use thalweg_object_store::offsets_plan::{Choice, OffsetsPlan, SourceTopic, TopicOffsets};
 
 use crate::Tiering;
+use crate::state::as_itself;
+use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use thalweg_cluster_logs::local::partitions::BrokerTier;
 use thalweg_metadata::TopicImage;
 use thalweg_metadata::tier::TierChange;
 use thalweg_object_store::{TierError, offsets_plan, topics};
-use thalweg_offset_import::{GroupOffsets, ImportRule, OutputPresent};
-use thalweg_proto::{ApiError, v1};
-use thalweg_types::{ErrorCode, Retriable, TopicId};
+use thalweg_proto::ApiError;
+use thalweg_state_transfer::{Import, Mode, SavedGroup, SavedOffset, StateKind, encode_part};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Retriable, TopicId};
+
+/// How many groups get their offsets at the same time.
+const PARALLEL_GROUPS: usize = 32;
 
 /// Chooses the offsets for topics that the cluster `owner` has saved. Changes nothing.
 pub(crate) async fn plan(
@@ -49,36 +56,45 @@ pub(crate) async fn apply(
     let Some(topic) = image.topic_by_id(id) else {
         return Err(ApiError::new(ErrorCode::UnknownTopic, "the topic was deleted during its restore"));
     };
-    let rule = if topic.awaits_offsets { ImportRule::Awaited } else { ImportRule::IfUnread };
-    let failed = import(tiering, topic, offsets, rule).await;
+    let failed = import(tiering, topic, offsets, !topic.awaits_offsets).await;
     if topic.awaits_offsets && failed.values().all(is_permanent) {
         tiering.local.partitions.change_tier(TierChange::OffsetsRestored(id)).await?;
     }
     Ok(failed)
 }
 
-/// Imports the planned offsets of all groups in a topic, and returns the groups that have failed.
+/// Imports the planned offsets of all groups in a topic, and returns the groups that have failed. For `is_in_use`,
+/// see [`Import::is_in_use`].
 async fn import(
     tiering: &Tiering,
     topic: &TopicImage,
     offsets: &TopicOffsets,
-    rule: ImportRule,
+    is_in_use: bool,
 ) -> BTreeMap<String, ApiError> {
-    let mut groups = Vec::new();
+    let topics = [as_itself(topic)];
+    let import = Import { is_in_use, ..Import::of(&topics, Mode::Apply) };
+    let mut imports = Vec::new();
     for (id, planned) in &offsets.groups {
-        let offsets = planned.offsets.iter().map(|saved| v1::OffsetToCommit {
-            topic: topic.name.to_string(),
-            topic_id: topic.id.0.to_vec().into(),
-            partition: saved.partition,
-            offset: saved.offset,
+        let offsets = planned.offsets.iter().map(|saved| SavedOffset {
+            topic: topic.id,
+            partition: PartitionId(saved.partition),
+            offset: Offset(saved.offset),
+            leader_epoch: LeaderEpoch::NONE,
             metadata: saved.metadata.clone(),
-            leader_epoch: None,
         });
-        groups.push(GroupOffsets { id: id.clone(), is_queue: false, offsets: offsets.collect() });
+        let part =
+            encode_part(&vec![SavedGroup { id: id.clone(), filter: None, offsets: offsets.collect() }]);
+        imports.push(async move { (id, tiering.states.of(StateKind::Groups).import(part, import).await) });
     }
-    // The plan has compared the ends in the checkpoints with the records in the store.
-    let results = tiering.offsets.import(&groups, rule, OutputPresent::CHECKED_BY_CALLER).await;
-    groups.into_iter().zip(results).filter_map(|(group, result)| Some((group.id, result.err()?))).collect()
+    let mut failed = BTreeMap::new();
+    let mut imports = stream::iter(imports).buffer_unordered(PARALLEL_GROUPS);
+    while let Some((id, result)) = imports.next().await {
+        if let Err(error) = result {
+            // The error's field is an option of backups.
+            failed.insert(id.clone(), ApiError::new(error.code, error.message));
+        }
+    }
+    failed
 }
 
 /// Whether a retry cannot help, for example because a queue has the group's id.

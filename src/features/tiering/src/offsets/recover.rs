@@ -17,7 +17,6 @@ use thalweg_metadata::{MetadataImage, TopicImage};
 use thalweg_object_store::offsets_plan::choose_states;
 use thalweg_object_store::topics::SavedTopic;
 use thalweg_object_store::{Folder, Manifest};
-use thalweg_offset_import::ImportRule;
 use thalweg_proto::ApiError;
 use thalweg_state_transfer::{ChosenReaders, Mode, StateKind, TopicCopy};
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
@@ -183,12 +182,9 @@ async fn commit_lost(
     mut offsets: TopicOffsets,
 ) -> Result<(), ApiError> {
     offsets.groups.retain(|group, _| waits(image, topic, group.as_str()));
-    let failed = import(tiering, topic, &offsets, ImportRule::Awaited).await;
-    if let Some((group, error)) = failed.iter().find(|(_, error)| !is_permanent(error)) {
-        return Err(ApiError::new(
-            error.code,
-            format!("{}: the group {group}: {}", topic.name, error.message),
-        ));
+    let failed = import(tiering, topic, &offsets, false).await;
+    if let Some(error) = failed.values().find(|error| !is_permanent(error)) {
+        return Err(ApiError::new(error.code, format!("{}: {}", topic.name, error.message)));
     }
     for (group, planned) in &offsets.groups {
         let topic = &topic.name;

@@ -1,16 +1,16 @@
 //! [`Snapshot`]: turns an export of the offsets in tiered topics into a checkpoint.
 
+use super::LiveOffsets;
 use super::lost_topics::Remains;
 use crate::{Tiering, count};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_cluster_logs::logs::FoundOffset;
+use thalweg_cluster_logs::logs::{FoundOffset, Isolation, PartitionRef, find_ends};
 use thalweg_metadata::{MetadataImage, PartitionImage, TopicImage};
 use thalweg_object_store::checkpoint::{Checkpoint, CheckpointTopic, PartitionEnd};
-use thalweg_object_store::topics::{SavedGroups, SavedOffset};
-use thalweg_offset_import::{Export, ExportGaps, OffsetsWithoutEnds};
-use thalweg_proto::{ApiError, v1};
+use thalweg_object_store::topics::SavedOffset;
+use thalweg_proto::ApiError;
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
 use thalweg_types::shard::shard_of;
 use thalweg_types::{ErrorCode, PartitionId, Timestamp, TopicId};
@@ -25,22 +25,28 @@ pub(crate) struct Snapshot {
     pub checkpoint: Checkpoint,
     /// The metadata before the offsets were read.
     before: MetadataImage,
-    gaps: ExportGaps,
+    /// The partitions of `__consumer_offsets` whose groups are missing or unreliable, with the causes.
+    gaps: BTreeMap<PartitionId, ApiError>,
 }
 
 impl Snapshot {
-    /// Completes an export that has begun at `taken_at`. Fails only if the controllers or the object store fail.
+    /// Adds the ends to offsets that were read at `taken_at`. Fails only if the controllers or the object store fail.
     pub async fn take(
         tiering: &Tiering,
         before: &MetadataImage,
-        begun: OffsetsWithoutEnds<'_>,
+        offsets: LiveOffsets,
         taken_at: Timestamp,
     ) -> Result<Snapshot, ApiError> {
         let remains = Remains::find(&tiering.local, tiering.tier()?, CALL_TIME).await?;
-        let Export { groups, gaps, image, ends } = begun.read_ends().await?;
-        let mut offsets = BTreeMap::new();
-        for (group, committed) in groups {
-            add_group(&mut offsets, &group, committed, before);
+        if !tiering.local.wait_for_current_metadata().await {
+            let message = "the controllers do not confirm the metadata";
+            return Err(ApiError::new(ErrorCode::ControllerNotAvailable, message));
+        }
+        let image = tiering.local.context.metadata.snapshot();
+        let ends = read_ends(tiering, &image).await;
+        let LiveOffsets { topics: mut offsets, failed_shards: mut gaps, .. } = offsets;
+        for shard in image.unreliable_offset_shards(before) {
+            gaps.insert(shard, ApiError::new(ErrorCode::CoordinatorNotAvailable, "it may have lost records"));
         }
 
         let unsaved = image.topics().filter(|topic| !topic.internal && !is_uploading(topic));
@@ -87,35 +93,27 @@ impl Snapshot {
     /// Whether the checkpoint has the offsets of a group in a topic, if the group has any.
     pub fn knows(&self, topic: TopicId, group: &str) -> bool {
         let Some(shards) = self.before.topic(OFFSETS_TOPIC) else { return false };
-        let shard = shard_of(group, count(shards.partitions.len()));
-        self.knows_shard(topic, shard) && !self.gaps.groups.contains_key(group)
+        self.knows_shard(topic, shard_of(group, count(shards.partitions.len())))
     }
 
     /// Whether the checkpoint has all offsets in a topic.
     pub fn knows_all(&self, topic: TopicId) -> bool {
         let Some(shards) = self.before.topic(OFFSETS_TOPIC) else { return false };
-        self.gaps.groups.is_empty() && shards.partitions().all(|(shard, _)| self.knows_shard(topic, shard))
+        shards.partitions().all(|(shard, _)| self.knows_shard(topic, shard))
     }
 
     fn knows_shard(&self, topic: TopicId, shard: PartitionId) -> bool {
         let Some(topic) = self.before.topic_by_id(topic) else { return false };
         topic.uses_tier()
-            && self.gaps.of_all.is_none()
-            && !self.gaps.shards.contains(&shard)
+            && !self.gaps.contains_key(&shard)
             && self.before.offsets_wait(topic, shard).is_none()
     }
 
     /// Fails if a restore cannot take the offsets of all groups from this checkpoint.
     pub fn check(&self) -> Result<(), ApiError> {
-        if let Some(error) = &self.gaps.of_all {
-            return Err(error.clone());
-        }
-        if let Some(shard) = self.gaps.shards.first() {
-            let message = format!("the groups of {OFFSETS_TOPIC}-{shard} cannot be read");
-            return Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, message));
-        }
-        if let Some((group, error)) = self.gaps.groups.first_key_value() {
-            let message = format!("the group {group} keeps its older offsets: {}", error.message);
+        if let Some((shard, error)) = self.gaps.first_key_value() {
+            let message =
+                format!("the groups of {OFFSETS_TOPIC}-{shard} keep their older offsets: {}", error.message);
             return Err(ApiError::new(error.code, message));
         }
         if self.checkpoint.topics.iter().all(|topic| topic.groups.is_empty()) {
@@ -155,25 +153,21 @@ pub(crate) fn is_uploading(topic: &TopicImage) -> bool {
     topic.config.remote_storage_enable && !topic.config.remote_log_copy_disable
 }
 
-/// Adds the offsets of a group to those of their topics.
-fn add_group(
-    all: &mut BTreeMap<TopicId, SavedGroups>,
-    group: &str,
-    offsets: Vec<v1::CommittedOffset>,
+/// The high watermarks of the tiered partitions whose leaders respond.
+async fn read_ends(
+    tiering: &Tiering,
     image: &MetadataImage,
-) {
-    for v1::CommittedOffset { topic, partition, offset, metadata, leader_epoch, .. } in offsets {
-        if offset >= 0
-            && let Some(topic) = image.topic(&topic)
-            && let Some(state) = topic.partition(PartitionId(partition))
-        {
-            // Not every client commits an epoch, and one that has outlived a cluster can commit a wrong one.
-            let current = state.leader_epoch.get();
-            let leader_epoch = leader_epoch.filter(|epoch| (0..=current).contains(epoch));
-            let saved = SavedOffset { partition, offset, metadata, leader_epoch };
-            all.entry(topic.id).or_default().entry(group.to_owned()).or_default().push(saved);
+) -> BTreeMap<(TopicId, PartitionId), FoundOffset> {
+    let mut keys = Vec::new();
+    let mut online = Vec::new();
+    for topic in image.topics().filter(|topic| topic.uses_tier()) {
+        for (index, _) in topic.partitions().filter(|(_, state)| state.is_online()) {
+            keys.push((topic.id, index));
+            online.push(PartitionRef { topic: topic.name.to_string(), topic_id: Some(topic.id), index });
         }
     }
+    let found = find_ends(&*tiering.logs, &online, Isolation::ReadUncommitted).await;
+    keys.into_iter().zip(found).filter_map(|(key, found)| Some((key, found?))).collect()
 }
 
 fn end_of(state: &PartitionImage, found: FoundOffset) -> Option<PartitionEnd> {

@@ -78,17 +78,14 @@ impl Restore<'_> {
 
     async fn restore_schemas(&self, plan: &mut RestorePlan) -> Result<(), ApiError> {
         self.progress.begin("restoring schemas", 0);
+        let imported = self.import_stored(&plan.topics, Mode::Apply).await;
         if !self.request.without_schemas {
-            plan.schemas = self.merge_schemas(plan, false).await?;
-            return Ok(());
-        }
-        for owner in plan.owners() {
-            // Such a restore must also work if the saved registry is damaged, or no coordinator runs.
-            if let Err(error) = self.tiering.schemas.reserve_ids(&self.caller, self.tier, &owner).await {
-                let warning = "new schemas can get the ids that the restored records name";
-                tracing::warn!(%error, "{warning}");
-                plan.warnings.push(format!("{warning}: {}", error.message));
-            }
+            plan.schemas = imported?;
+        } else if let Err(error) = imported {
+            // Such a restore must also work if no coordinator runs.
+            let warning = "new schemas can get the ids that the restored records name";
+            tracing::warn!(%error, "{warning}");
+            plan.warnings.push(format!("{warning}: {}", error.message));
         }
         Ok(())
     }

@@ -3,18 +3,16 @@
 use super::Restore;
 use super::state::OF_READERS_AND_WRITERS;
 use super::topic::{Stage, TopicPlan};
-use crate::{RestoredSchemas, api_error, histories, offsets};
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
-use thalweg_metadata::MetadataImage;
+use crate::offsets::LiveOffsets;
+use crate::{api_error, histories, offsets};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use thalweg_metadata::{MetadataImage, TopicImage};
 use thalweg_object_store::offsets_plan::choose_states;
-use thalweg_proto::{ApiError, v1};
-use thalweg_state_transfer::{Mode, protect_copy};
+use thalweg_proto::ApiError;
+use thalweg_state_transfer::{Mode, RestoredSchemas, protect_copy};
 use thalweg_types::access::{Operation, Resource};
 use thalweg_types::{ErrorCode, Timestamp, TopicName};
-
-/// The time limit for checking or restoring the schemas.
-const SCHEMAS_TIME: Duration = Duration::from_secs(120);
 
 /// The topics of a restore, and the findings that concern all of them.
 #[derive(Default)]
@@ -67,12 +65,12 @@ impl Restore<'_> {
             let checked = self.protect(topic, Mode::Check).await;
             topic.refusals.extend(checked.err());
         }
-        self.skip_started_groups(&mut plan.topics).await?;
+        self.skip_started_groups(&image, &mut plan.topics).await;
         self.progress.begin("checking queues and delayed records", 0);
         self.import_state(&plan.topics, &OF_READERS_AND_WRITERS, Mode::Check).await?;
         if !self.request.without_schemas {
             self.progress.begin("checking schemas", 0);
-            plan.schemas = self.merge_schemas(&plan, true).await?;
+            plan.schemas = self.import_stored(&plan.topics, Mode::Check).await?;
         }
         // This step takes longest, so a restore that is refused anyway leaves it out.
         if self.request.validate_only || plan.first_refusal().is_none() {
@@ -164,16 +162,23 @@ impl Restore<'_> {
         Ok(())
     }
 
-    /// In topics that are in use, leaves out the groups that have offsets there.
-    async fn skip_started_groups(&self, topics: &mut [TopicPlan]) -> Result<(), ApiError> {
-        for topic in topics {
-            if topic.stage != Stage::Finished {
-                continue;
-            }
-            let groups = Vec::from_iter(topic.offsets.groups.keys().cloned());
-            let look = |group| self.if_started(group, &topic.name);
-            let found = self.progress.each("reading the offsets of groups", groups, look).await?;
-            let started = BTreeSet::from_iter(found.into_iter().flatten());
+    /// In topics that are in use, leaves out the groups that are known to have offsets there. The import checks
+    /// that again, and reports a shard that fails.
+    async fn skip_started_groups(&self, image: &Arc<MetadataImage>, topics: &mut [TopicPlan]) {
+        let has_groups =
+            |topic: &&mut TopicPlan| topic.stage == Stage::Finished && !topic.offsets.groups.is_empty();
+        let in_use = Vec::from_iter(topics.iter_mut().filter(has_groups));
+        if in_use.is_empty() {
+            return;
+        }
+        self.progress.begin("reading the offsets of groups", 0);
+        let ids = BTreeSet::from_iter(in_use.iter().map(|topic| topic.id));
+        let is_in_use = |topic: &TopicImage| ids.contains(&topic.id);
+        let mut present = LiveOffsets::export(self.tiering, image, is_in_use).await;
+        for topic in in_use {
+            let readers = present.topics.remove(&topic.id).unwrap_or_default().into_keys();
+            let started =
+                BTreeSet::from_iter(readers.filter(|group| topic.offsets.groups.contains_key(group)));
             topic.offsets.groups.retain(|group, _| !started.contains(group));
             if self.request.offsets_before_ms.is_some() && !started.is_empty() {
                 topic.warnings.push(format!(
@@ -182,20 +187,6 @@ impl Restore<'_> {
                 ));
             }
         }
-        Ok(())
-    }
-
-    /// Returns the group if it is known to have an offset in the topic. Its commit checks that again, and
-    /// reports a coordinator that fails.
-    async fn if_started(&self, group: String, topic: &TopicName) -> Result<Option<String>, ApiError> {
-        let request = v1::FetchOffsetsRequest {
-            group_id: group.clone(),
-            topics: vec![v1::TopicPartitions { topic: topic.to_string(), ..Default::default() }],
-            require_stable: Some(false),
-            ..Default::default()
-        };
-        let fetched = self.tiering.offsets.groups().fetch_offsets(&self.caller, request).await;
-        Ok(fetched.is_ok_and(|response| !response.offsets.is_empty()).then_some(group))
     }
 
     /// Lists topics of an old cluster, without the names that the caller may not know.
@@ -206,31 +197,5 @@ impl Restore<'_> {
             names.push("topics that you may not describe");
         }
         names.join(", ")
-    }
-
-    /// Adds the schemas of the old clusters to the registry. A dry run has the same result, and adds nothing.
-    pub(super) async fn merge_schemas(
-        &self,
-        plan: &RestorePlan,
-        is_dry_run: bool,
-    ) -> Result<RestoredSchemas, ApiError> {
-        let mut sources: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for topic in &plan.topics {
-            if topic.is_own() {
-                continue;
-            }
-            let names = sources.entry(topic.source.owner.clone()).or_default();
-            if topic.stage == Stage::Planned {
-                names.push(topic.source.saved.name.to_string());
-            }
-        }
-        if sources.is_empty() {
-            return Ok(RestoredSchemas::default());
-        }
-        let caller = self.caller.clone().with_timeout(SCHEMAS_TIME);
-        self.tiering.schemas.restore(&caller, self.tier, &sources, is_dry_run).await.map_err(|error| {
-            let message = format!("the schemas of the records cannot be restored: {}", error.message);
-            ApiError::new(error.code, message).with_field("without_schemas")
-        })
     }
 }

@@ -4,12 +4,18 @@ use super::Restore;
 use super::topic::{Stage, TopicPlan};
 use crate::saved_state::{StateImport, StateTarget};
 use std::collections::BTreeMap;
+use std::time::Duration;
 use thalweg_object_store::Manifest;
 use thalweg_object_store::state::PartsObject;
 use thalweg_proto::ApiError;
-use thalweg_state_transfer::{ChosenReaders, Mode, StateKind, TopicCopy};
+use thalweg_state_transfer::{
+    ChosenReaders, Import, Mode, Requester, RestoredSchemas, StateKind, StoredCut, TopicCopy,
+};
 use thalweg_types::access::{Operation, Resource};
 use thalweg_types::{Offset, PartitionId, Timestamp, TopicId};
+
+/// The time limit for checking or restoring the schemas.
+const SCHEMAS_TIME: Duration = Duration::from_secs(120);
 
 /// The kinds that a topic gets after its creation. It needs its deny rules and schemas before.
 pub(super) const OF_READERS_AND_WRITERS: [StateKind; 3] =
@@ -45,6 +51,30 @@ impl Restore<'_> {
             import.run(*kind).await?;
         }
         Ok(())
+    }
+
+    /// Imports the state that the old clusters have saved before their uploads, which is that of their registries.
+    pub(super) async fn import_stored(
+        &self,
+        topics: &[TopicPlan],
+        mode: Mode,
+    ) -> Result<RestoredSchemas, ApiError> {
+        let mut sources: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for topic in topics.iter().filter(|topic| !topic.is_own()) {
+            let names = sources.entry(topic.source.owner.clone()).or_default();
+            if topic.stage == Stage::Planned {
+                names.push(topic.source.saved.name.to_string());
+            }
+        }
+        let is_left_out = self.request.without_schemas;
+        let cut = StoredCut { tier: self.tier, topics: &sources, is_left_out };
+        // A restore without schemas goes on if no coordinator runs, so it does not wait long for one.
+        let caller =
+            if is_left_out { self.caller.clone() } else { self.caller.clone().with_timeout(SCHEMAS_TIME) };
+        let requester = Requester::new(caller);
+        let import = Import { requester: Some(&requester), ..Import::of(&[], mode) };
+        self.tiering.states.transfer_stored(cut, import).await?;
+        Ok(requester.schemas.into_inner().unwrap_or_default())
     }
 
     /// Says so if the topic's state does not fit its records, or the offsets of its groups.

@@ -1,12 +1,11 @@
 //! A cluster in memory, whose object store is a temporary folder.
 
+use bytes::Bytes;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
-use thalweg_cluster_logs::caller::Caller;
 use thalweg_cluster_logs::local::partitions::BrokerTier;
 use thalweg_cluster_logs::logs::{PartitionRef, ReadRequest};
 use thalweg_cluster_logs::{CallFuture, Logs};
@@ -16,10 +15,12 @@ use thalweg_memory_logs::{MemoryBroker, append_values, client, no_hooks, values}
 use thalweg_metadata::shards::FIXED_SETTINGS;
 use thalweg_object_store::StoreLocation;
 use thalweg_object_store::topics::SavedTopic;
-use thalweg_offset_import::OffsetImporter;
 use thalweg_proto::{ApiError, v1};
-use thalweg_state_transfer::{DenyRules, States};
-use thalweg_tiering::{RestoredSchemas, SchemaBackup, Tiering, TieringSettings};
+use thalweg_state_transfer::{
+    Cut, DenyRules, Import, Mirrored, Parts, Replacement, RestoredSchemas, StateKind, States, StoredCut,
+    TopicCopy, TopicState,
+};
+use thalweg_tiering::{Tiering, TieringSettings};
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
 use thalweg_types::{ErrorCode, Offset, PartitionId, TopicId};
 
@@ -71,7 +72,6 @@ impl Cluster {
     /// Lets all calls about groups and schemas fail.
     pub fn stop_coordinator(&self) {
         *self.registry.is_down.lock() = true;
-        self.groups.fail("", no_coordinator());
         self.groups.fail("g", no_coordinator());
     }
 
@@ -137,11 +137,15 @@ pub fn start_tiering(
 ) -> Arc<Tiering> {
     let local = broker.local();
     let tasks = Arc::new(ClusterTasks::of(&local));
-    let offsets = Arc::new(OffsetImporter::new(local.clone(), logs.clone(), groups.clone()));
     let settings = TieringSettings { location: None, is_default };
-    let states = States::new(|_| Arc::new(DenyRules(local.clone())));
-    let tiering =
-        Arc::new(Tiering::new(local, logs.clone(), states, tasks, offsets, registry.clone(), settings));
+    let states = States::new(|kind| -> Arc<dyn TopicState> {
+        match kind {
+            StateKind::Schemas => registry.clone(),
+            StateKind::Groups => groups.clone(),
+            _ => Arc::new(DenyRules(local.clone())),
+        }
+    });
+    let tiering = Arc::new(Tiering::new(local, logs.clone(), states, tasks, settings));
     tokio::spawn(Arc::clone(&tiering).watch(Duration::from_secs(1)));
     tiering
 }
@@ -181,7 +185,7 @@ impl Registry {
     fn respond<T: Send + 'static>(&self, response: T) -> CallFuture<'_, T> {
         Box::pin(async move {
             if *self.is_down.lock() {
-                return Err(no_coordinator());
+                return Err(no_coordinator().with_field("without_schemas"));
             }
             Ok(response)
         })
@@ -192,22 +196,35 @@ fn no_coordinator() -> ApiError {
     ApiError::new(ErrorCode::CoordinatorNotAvailable, "no response")
 }
 
-impl SchemaBackup for Registry {
-    fn save<'a>(&'a self, _: &'a BrokerTier) -> CallFuture<'a, ()> {
+impl TopicState for Registry {
+    fn export<'a>(&'a self, _: &'a dyn Cut, _: &'a [TopicCopy], _: Parts) -> CallFuture<'a, ()> {
         self.respond(())
     }
 
-    fn reserve_ids<'a>(&'a self, _: &'a Caller, _: &'a BrokerTier, _: &'a str) -> CallFuture<'a, ()> {
+    fn maintain_stored<'a>(&'a self, _: &'a BrokerTier) -> CallFuture<'a, ()> {
         self.respond(())
     }
 
-    fn restore<'a>(
+    fn export_stored<'a>(&'a self, cut: StoredCut<'a>, parts: Parts) -> CallFuture<'a, ()> {
+        Box::pin(async move {
+            if !cut.topics.is_empty() {
+                parts.send(Bytes::new()).await;
+            }
+            Ok(())
+        })
+    }
+
+    fn import<'a>(&'a self, _: Bytes, import: Import<'a>) -> CallFuture<'a, ()> {
+        let restored = RestoredSchemas { added_schemas: 1, ..Default::default() };
+        import.requester.unwrap().schemas.set(restored).unwrap();
+        self.respond(())
+    }
+
+    fn replacement<'a>(
         &'a self,
-        _: &'a Caller,
-        _: &'a BrokerTier,
-        _: &'a BTreeMap<String, Vec<String>>,
-        _: bool,
-    ) -> CallFuture<'a, RestoredSchemas> {
-        self.respond(RestoredSchemas { added_schemas: 1, ..Default::default() })
+        _: &'a dyn Cut,
+        _: Mirrored<'a>,
+    ) -> CallFuture<'a, Option<Box<dyn Replacement + 'a>>> {
+        Box::pin(async { Ok(None) })
     }
 }

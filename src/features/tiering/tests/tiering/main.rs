@@ -59,7 +59,7 @@ async fn the_default_skips_compacted_topics_and_explicit_settings() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backup_keeps_the_last_offsets_while_the_coordinator_is_down() {
+async fn a_backup_keeps_the_last_offsets_while_the_groups_cannot_be_read() {
     let folder = TempDir::new().unwrap();
     let old = Cluster::start("old", &folder).await;
     old.commit(1);

@@ -13,6 +13,7 @@ use thalweg_proto::{ApiError, v1};
 use thalweg_tiering::Tiering;
 use thalweg_tiering::histories::{self, Marker, Users};
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::shard::shard_of;
 use thalweg_types::{ErrorCode, TopicId};
 
 /// The settings of a topic whose records stay on the disk during a test.
@@ -30,7 +31,8 @@ impl Cluster {
     async fn start(id: &'static str, folder: &TempDir) -> Cluster {
         let objects = StoreLocation::Folder(folder.path().to_owned()).open().unwrap();
         let broker = MemoryBroker::start_with_store(id, objects).await;
-        broker.create_topic(OFFSETS_TOPIC, 1, &FIXED_SETTINGS);
+        assert_ne!(shard_of("a", 2), shard_of("b", 2));
+        broker.create_topic(OFFSETS_TOPIC, 2, &FIXED_SETTINGS);
         let logs: Arc<dyn Logs> = broker.logs(no_hooks());
         let groups = Arc::new(MemoryGroups::default());
         let tiering = start_tiering(&broker, &logs, &groups, &Arc::default(), false);
@@ -80,14 +82,14 @@ impl Cluster {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failing_group_keeps_its_offsets_holds_back_no_other_and_is_reported() {
+async fn a_failing_shard_keeps_its_offsets_holds_back_no_other_and_is_reported() {
     let folder = TempDir::new().unwrap();
     let old = Cluster::with_groups(&folder).await;
     old.groups.fail("a", ApiError::new(ErrorCode::Throttled, "too large"));
     for offset in 11..=50 {
         old.commit(offset).await;
     }
-    assert!(old.problems().contains("the group a keeps its older offsets: too large"), "{}", old.problems());
+    assert!(old.problems().contains("keep their older offsets: too large"), "{}", old.problems());
     assert!(std::fs::read_dir(folder.path().join("old/checkpoints")).unwrap().count() < 35);
     assert_eq!(Cluster::start("new", &folder).await.restore_from(&old).await, [10, 50]);
 

@@ -10,6 +10,7 @@ use thalweg_object_store::StoreLocation;
 use thalweg_object_store::schemas::SavedCopy;
 use thalweg_proto::{ApiError, v1};
 use thalweg_schemas::Schemas;
+use thalweg_state_transfer::{Import, Mode, Parts, Requester, RestoredSchemas, StoredCut, TopicState};
 use thalweg_types::ErrorCode;
 use tokio::time::{Instant, sleep};
 
@@ -17,9 +18,18 @@ impl Cluster {
     /// Returns the number of new schemas.
     async fn restore(&self, tier: &BrokerTier, is_dry_run: bool) -> Result<usize, ApiError> {
         let topics = BTreeMap::from([("old".to_owned(), vec!["t".to_owned()])]);
-        let (added, warnings) = self.schemas.restore(&client(), tier, &topics, is_dry_run).await?;
-        assert_eq!(warnings, Default::default());
-        Ok(added)
+        let requester = Requester::new(client());
+        let mode = if is_dry_run { Mode::Check } else { Mode::Apply };
+        let import = Import { requester: Some(&requester), ..Import::of(&[], mode) };
+        let (parts, mut receiver) = Parts::channel();
+        self.schemas.export_stored(StoredCut { tier, topics: &topics, is_left_out: false }, parts).await?;
+        while let Some(part) = receiver.recv().await {
+            self.schemas.import(part, import).await?;
+        }
+        let restored = requester.schemas.into_inner().unwrap_or_default();
+        let added_schemas = restored.added_schemas;
+        assert_eq!(restored, RestoredSchemas { added_schemas, ..Default::default() });
+        Ok(added_schemas)
     }
 
     /// Empties the log. With a `lost_at` of 0, the metadata does not know that.
