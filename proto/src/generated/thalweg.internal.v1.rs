@@ -6931,9 +6931,10 @@ pub struct ExportStateResponse {
     /// Only the feature knows what it means.
     #[prost(bytes = "bytes", tag = "2")]
     pub part: ::prost::bytes::Bytes,
-    /// Set in a message without a part, if one of the topics is a mirror topic itself.
-    #[prost(bool, tag = "3")]
-    pub is_standby: bool,
+    /// Set in a message without a part, if some of the topics are mirror topics themselves: a sentence about each mirror
+    /// that they come through, the nearest first.
+    #[prost(string, repeated, tag = "3")]
+    pub earlier_lags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The rules that a mirror wants.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
