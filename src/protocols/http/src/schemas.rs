@@ -72,8 +72,8 @@ impl Encoding {
             if template.subject.is_empty() {
                 template.subject = format!("{topic}-{name}");
             }
-            let new = if part == 0 { TextEncoder::for_keys } else { TextEncoder::new };
-            encode_part(upstream.clone(), new(template), part, lines).await?;
+            template.for_keys = name == "key";
+            encode_part(upstream.clone(), TextEncoder::new(template), part, lines).await?;
         }
         Ok(())
     }

@@ -28,10 +28,10 @@ impl Encoder {
                     subject: subject.clone().unwrap_or_else(|| format!("{}-{part}", args.topic)),
                     version,
                     message: message.clone().unwrap_or_default(),
+                    for_keys: part == "key",
                     ..Default::default()
                 };
-                let new = if part == "key" { TextEncoder::for_keys } else { TextEncoder::new };
-                is_wanted.then(|| new(template))
+                is_wanted.then(|| TextEncoder::new(template))
             };
         let flags = &args.encoding;
         let key = encoder(
