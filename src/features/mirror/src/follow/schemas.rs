@@ -6,8 +6,9 @@ use crate::problem::{Findings, Problem};
 use crate::source::{View, positions};
 use std::time::Duration;
 use thalweg_kafka::source::{self as wire, Bound, Code, SourceTopic};
+use thalweg_metadata::mirror::Phase;
 use thalweg_runtime::blocking;
-use thalweg_schema_rules::{MirrorDifferences, RegistryFormat, SourceRegistry};
+use thalweg_schema_rules::{MirrorDifferences, RegistryFormat, SourceRegistry, TopicOwners};
 use thalweg_types::batch::{BatchError, BatchIter};
 use thalweg_types::config::catalogue::MAX_MESSAGE_BYTES;
 use thalweg_types::internal_topics::SCHEMAS_TOPIC;
@@ -31,19 +32,21 @@ pub struct Reader {
     registry: SourceRegistry,
     /// The first record that cannot be read, and why.
     unreadable: Option<String>,
-    /// The last copy: up to which offset, when, and what still differs.
-    copied: Option<(Offset, Instant, MirrorDifferences)>,
+    /// The last copy: up to which offset, when, and with which owners.
+    copied: Option<(Offset, Instant, TopicOwners)>,
+    /// What it has left different.
+    differences: MirrorDifferences,
 }
 
 impl Reader {
-    /// Reads the new records, and copies what has changed.
-    pub async fn copy(&mut self, link: Link<'_>, view: &View) -> Result<Findings, Problem> {
+    /// Reads the new records, and copies what has changed. `all` has all topics of the source.
+    pub async fn copy(&mut self, link: Link<'_>, all: &View) -> Result<Findings, Problem> {
         let names = link
             .spec
             .schemas_topic
             .as_deref()
             .map_or(vec![SCHEMAS_TOPIC, CONFLUENT_TOPIC], |name| vec![name]);
-        let view = link.source.view_at(&view.address, Some(&names)).await?;
+        let view = link.source.view_at(&all.address, Some(&names)).await?;
         let Some((name, topic)) = names.iter().find_map(|name| Some((*name, view.topic(name)?))) else {
             return missing(link, &view, &names);
         };
@@ -55,18 +58,16 @@ impl Reader {
         }
         self.read(link, &view, name, topic).await?;
 
-        let is_current =
-            |(end, at, _): &(Offset, Instant, _)| *end == self.next && at.elapsed() < REPEAT_INTERVAL;
-        if !self.registry.is_empty() && !self.copied.as_ref().is_some_and(is_current) {
-            let mut registry = self.registry.clone();
-            if let Some(mirror) = link.image().mirrors().get(link.name) {
-                mirror.promoted.iter().for_each(|topic| registry.release_topic(topic.as_str()));
-            }
-            let differences = link.mirrors.destination.copy_schemas(&own_caller(), registry).await?;
-            self.copied = Some((self.next, Instant::now(), differences));
+        let owners = owners(link, all, name == SCHEMAS_TOPIC);
+        let is_current = self.copied.as_ref().is_some_and(|(end, at, last_owners)| {
+            *end == self.next && at.elapsed() < REPEAT_INTERVAL && *last_owners == owners
+        });
+        if !self.registry.is_empty() && !is_current {
+            let registry = self.registry.for_copy(owners.clone(), &self.differences);
+            self.differences = link.mirrors.destination.copy_schemas(&own_caller(), registry).await?;
+            self.copied = Some((self.next, Instant::now(), owners));
         }
-        let differences =
-            self.copied.as_ref().map(|(.., differences)| differences.clone()).unwrap_or_default();
+        let differences = &self.differences;
         let notes = self.registry.left_out().chain(differences.notes.iter().map(String::as_str));
         let problems = differences.problems.iter().chain(&self.unreadable);
         let problems =
@@ -138,6 +139,29 @@ impl Reader {
         }
         Ok(())
     }
+}
+
+/// Which cluster owns which topic. A Thalweg source may follow this cluster if it has a topic that is writable here.
+fn owners(link: Link<'_>, all: &View, is_thalweg: bool) -> TopicOwners {
+    let image = link.image();
+    let mut owners = TopicOwners::default();
+    if let Some(mirror) = image.mirrors().get(link.name) {
+        owners.here.extend(mirror.promoted.iter().map(|topic| topic.as_str().to_owned()));
+    }
+    for topic in image.topics().filter(|topic| !topic.internal) {
+        let name = topic.name.as_str();
+        if let Some(origin) = topic.unpromoted_mirror().filter(|origin| origin.mirror == link.name) {
+            owners.source.insert(name.to_owned());
+            // A copy that begins late in a promotion can end after clients have registered new versions.
+            if link.spec.is_failback && origin.phase == Phase::Copying {
+                owners.failed_back.insert(name.to_owned());
+            }
+        } else if is_thalweg && !topic.is_read_only() && all.topic(name).is_some() {
+            owners.here.insert(name.to_owned());
+            owners.is_mutual = true;
+        }
+    }
+    owners
 }
 
 /// Tells a source without a registry from one that hides it.

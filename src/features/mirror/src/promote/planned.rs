@@ -260,7 +260,12 @@ async fn complete(
     result?;
     if link.spec.copies_schemas {
         // The last records may have schemas that were registered during the promotion.
-        schemas.copy(link, view).await.map_err(|problem| problem.about("schemas"))?.into_notes()?;
+        let findings = schemas.copy(link, view).await.map_err(|problem| problem.about("schemas"))?;
+        for note in findings.into_notes()? {
+            if !response.notes.contains(&note) {
+                response.notes.push(note);
+            }
+        }
     }
     let (groups, findings) = groups::read(link, view, true).await;
     response.notes.extend(findings.into_notes()?);

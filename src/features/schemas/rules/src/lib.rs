@@ -27,7 +27,7 @@ pub use imports::{declared_id, defined_types, imports, path_of_address};
 pub use parsed::{Parsed, Referenced};
 pub use registry::{
     AllRights, Change, Draft, MAX_VERSIONS, MirrorDifferences, Registry, RegistryFormat, RestoreWarnings,
-    Rights, SourceRegistry, Totals, check_size, check_subject, takes_ids,
+    Rights, SourceRegistry, TopicOwners, Totals, check_size, check_subject, takes_ids,
 };
 
 use thalweg_proto::ApiError;

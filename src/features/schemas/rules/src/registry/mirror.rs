@@ -2,17 +2,21 @@
 
 mod confluent;
 mod numbers;
+mod owners;
 
 use super::import::copy_one;
 use super::records::Key;
-use super::settings::check_settings;
+use super::settings::{check_settings, name};
 use super::{AllRights, Change, Draft, Registry, VersionKey};
 use imbl::ordmap::DiffItem::{Add, Remove, Update};
 use numbers::Numbers;
+use owners::SeenSettings;
 use std::sync::Arc;
 use thalweg_proto::internal::v1::SchemaRecord;
 use thalweg_proto::{ApiError, v1};
 use thalweg_types::shard::decode_lease_marker;
+
+pub use owners::TopicOwners;
 
 /// The format of the topic in which a registry stores its state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,8 +36,9 @@ pub struct SourceRegistry {
     /// The subjects that have or had settings. The empty name stands for the registry.
     configured: imbl::OrdSet<Arc<str>>,
     left_out: confluent::LeftOut,
-    /// The subjects that this cluster owns now.
-    released: imbl::OrdSet<Arc<str>>,
+    owners: TopicOwners,
+    /// What the last copy has seen.
+    seen: SeenSettings,
     /// Whether the modes of its subjects are copied. Those of Confluent's registry are not read.
     has_modes: bool,
 }
@@ -78,14 +83,14 @@ impl SourceRegistry {
         Ok(())
     }
 
-    /// Leaves the subjects of a promoted topic out of the copy.
-    pub fn release_topic(&mut self, topic: &str) {
-        self.released.extend([format!("{topic}-key"), format!("{topic}-value")].map(Arc::<str>::from));
+    /// The input of the next copy. `last` is the result of the one before, or the default.
+    pub fn for_copy(&self, owners: TopicOwners, last: &MirrorDifferences) -> SourceRegistry {
+        SourceRegistry { owners, seen: last.seen.clone(), ..self.clone() }
     }
 
     /// The subjects whose settings are copied.
     fn followed_settings(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.configured.iter().filter(|subject| !self.released.contains(*subject))
+        self.configured.iter().filter(|subject| !self.owners.is_own(subject))
     }
 
     /// Whether the mode of a subject is copied. That of the registry is not, because a source is often made read-only
@@ -110,12 +115,14 @@ impl SourceRegistry {
 pub struct MirrorDifferences {
     /// What cannot be copied, for example because an id means another schema here.
     pub problems: Vec<String>,
-    /// The subjects whose versions have other numbers here.
+    /// The subjects whose versions differ here, for example in their numbers.
     pub notes: Vec<String>,
+    seen: SeenSettings,
 }
 
 impl Registry {
-    /// Makes this registry agree with a source: ids, versions, deletions and settings.
+    /// Makes this registry agree with a source: ids, versions, deletions and settings. [`TopicOwners`] has the
+    /// exceptions.
     pub fn mirror(&self, source: &SourceRegistry) -> Result<Change<MirrorDifferences>, ApiError> {
         let mut draft = Draft::new(self);
         let mut problems = Vec::new();
@@ -131,12 +138,13 @@ impl Registry {
 
         // A schema has a higher id than those that it references, so it is removed before them.
         let mut removed = Vec::from_iter(source.removed.iter());
-        removed.retain(|((subject, _), _)| !source.released.contains(subject));
+        removed.retain(|((subject, _), _)| !source.owners.is_own(subject));
         removed.sort_by_key(|(_, id)| std::cmp::Reverse(*id));
         for (key, id) in removed {
             let is_gone_under_any_number = draft.state.is_gone_from(&source.state, &key.0, *id);
             let is_removed = |own: &&VersionKey| {
-                is_gone_under_any_number || (*own == key && !source.state.has_id_at(key, *id))
+                let is_gone = is_gone_under_any_number || (*own == key && !source.state.has_id_at(key, *id));
+                is_gone && !source.is_registered_again(self, own, *id)
             };
             for own in
                 Vec::from_iter(draft.state.versions_in_subject(&key.0, *id).filter(is_removed).cloned())
@@ -150,7 +158,9 @@ impl Registry {
         let numbers = Numbers::new(&draft.state, &source.state);
         let mut waiting = Vec::from_iter(source.state.by_id.iter().filter_map(|(_, key)| {
             let version = numbers.translate(source.state.exported(key)?);
-            let is_due = !source.released.contains(&key.0) && !draft.state.agrees(&version);
+            let is_due = !source.owners.is_own(&key.0)
+                && !draft.state.agrees(&version)
+                && !source.is_outdated(&draft.state, &version);
             is_due.then_some((key, version))
         }));
         // After an import at the source, a schema can have a lower id than one that it references.
@@ -169,21 +179,28 @@ impl Registry {
             }
         };
         problems.extend(failures);
+        source.copy_past_removals(&mut draft)?;
+        let mut notes = source.set_aside_uncopied(&mut draft)?;
 
         if draft.records.len() == mode_records {
             draft = Draft::new(self);
         }
+        let mut seen = SeenSettings { of_source: Some(source.state.settings.clone()), ..Default::default() };
         for subject in source.followed_settings() {
-            let mut wanted = source.state.own_settings(subject);
-            if !source.has_mode_of(subject) {
-                wanted.mode = self.own_settings(subject).mode;
-            }
-            if let Err(error) = replace_settings(&mut draft, subject, wanted) {
-                problems.push(format!("the settings of subject {subject:?}: {}", error.message));
-            }
+            let wanted = source.wanted_settings(self, &draft.state, subject);
+            let settings = wanted.unwrap_or_else(|| self.own_settings(subject));
+            let why = match replace_settings(&mut draft, subject, settings) {
+                Ok(()) if wanted.is_some() => continue,
+                Ok(()) => "either cluster may have changed them; set the same in both".to_owned(),
+                Err(error) => error.message,
+            };
+            problems.push(format!("the settings of {}: {why}", name(subject)));
+            seen.unsettled.insert(Arc::clone(subject));
         }
         draft.add(draft.state.skip_ids(source.state.highest_id))?;
-        let answer = MirrorDifferences { problems, notes: numbers.notes(&draft.state) };
+        notes.extend(source.other_latest_versions(&draft.state));
+        notes.extend(numbers.notes(&draft.state));
+        let answer = MirrorDifferences { problems, notes, seen };
         Ok(Change { records: draft.records, answer })
     }
 

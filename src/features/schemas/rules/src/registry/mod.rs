@@ -24,7 +24,7 @@ mod writers;
 
 pub use backup::{Draft, RestoreWarnings};
 pub use candidate::check_size;
-pub use mirror::{MirrorDifferences, RegistryFormat, SourceRegistry};
+pub use mirror::{MirrorDifferences, RegistryFormat, SourceRegistry, TopicOwners};
 pub use records::takes_ids;
 pub use register::MAX_VERSIONS;
 pub use rights::{AllRights, Rights};

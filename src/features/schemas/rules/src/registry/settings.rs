@@ -133,7 +133,7 @@ impl Registry {
     }
 }
 
-fn name(subject: &str) -> String {
+pub(super) fn name(subject: &str) -> String {
     if subject.is_empty() { "the registry".to_owned() } else { format!("subject {subject:?}") }
 }
 

@@ -249,7 +249,9 @@ fn versions_with_one_number_are_both_kept_and_references_keep_their_meaning() {
     }
     let mut source = as_source(&second);
     let notes = first.mirror(&source).unwrap().answer.notes;
-    assert!(matches!(&notes[..], [one] if one.contains("version 2 is version 3 here")), "{notes:?}");
+    assert_eq!(notes.len(), 2, "{notes:?}");
+    assert!(notes[0].contains(&format!("the id {latest} here, and {cents} at the source")), "{notes:?}");
+    assert!(notes[1].contains("version 2 is version 3 here"), "{notes:?}");
 
     let mut deletion = Draft::new(&second);
     remove(&mut deletion, &("money".into(), 3)).unwrap();
@@ -272,4 +274,164 @@ fn schemas_that_both_registries_have_registered_keep_both_ids() {
     });
     exchange(&mut first, &mut second);
     assert_eq!(Vec::from_iter(second.ids_of_subject("order")), ids);
+}
+
+/// A cluster whose mirror copies another one.
+#[derive(Default)]
+struct Site {
+    registry: Registry,
+    /// What a mirror has read of the registry's topic.
+    topic: SourceRegistry,
+    owners: TopicOwners,
+    last: MirrorDifferences,
+}
+
+impl Site {
+    /// Two clusters that copy each other. The first one owns the topic `t`.
+    fn opposite() -> (Site, Site) {
+        let mutual = TopicOwners { is_mutual: true, ..Default::default() };
+        let first = TopicOwners { here: ["t".to_owned()].into(), ..mutual.clone() };
+        let second = TopicOwners { source: ["t".to_owned()].into(), ..mutual };
+        (Site { owners: first, ..Default::default() }, Site { owners: second, ..Default::default() })
+    }
+
+    fn write(&mut self, records: &[SchemaRecord]) {
+        for record in records {
+            self.registry.apply(record).unwrap();
+            self.topic.apply(RegistryFormat::Thalweg, &record.key, record.value.as_deref()).unwrap();
+        }
+    }
+
+    fn register(&mut self, subject: &str, field: &str) -> i32 {
+        let text = money(field).to_string();
+        let schema = v1::Schema { format: v1::SchemaFormat::Avro.into(), text, ..Default::default() };
+        let request =
+            v1::RegisterSchemaRequest { subject: subject.into(), schema: Some(schema), ..Default::default() };
+        let change = self.registry.register_beside_source(&request, &AllRights).unwrap();
+        self.write(&change.records);
+        change.answer.version.unwrap().id
+    }
+
+    fn delete(&mut self, subject: &str, permanent: bool) {
+        let request = v1::DeleteSchemaVersionsRequest { subject: subject.into(), version: None, permanent };
+        let change = self.registry.delete(&request, &AllRights).unwrap();
+        self.write(&change.records);
+    }
+
+    fn set_level(&mut self, subject: &str, level: v1::Compatibility) {
+        let mut draft = Draft::new(&self.registry);
+        let settings = v1::SubjectSettings { compatibility: level.into(), ..Default::default() };
+        replace_settings(&mut draft, subject, settings).unwrap();
+        self.write(&draft.records);
+    }
+
+    fn level(&self, subject: &str) -> v1::Compatibility {
+        self.registry.own_settings(subject).compatibility()
+    }
+
+    /// Runs one round, and returns the number of its problems.
+    fn copy(&mut self, source: &Site) -> usize {
+        let change = self.registry.mirror(&source.topic.for_copy(self.owners.clone(), &self.last)).unwrap();
+        self.write(&change.records);
+        self.last = change.answer;
+        self.last.problems.len()
+    }
+}
+
+/// Lets the mirror towards `changed` run first, and checks that both clusters end with the versions of `changed`.
+fn spread(changed: &mut Site, other: &mut Site) {
+    let wanted = changed.registry.clone();
+    for _ in 0..2 {
+        assert_eq!(changed.copy(other), 0);
+        assert_eq!(other.copy(changed), 0);
+        assert_eq!(versions(&changed.registry), versions(&wanted));
+        assert_eq!(versions(&other.registry), versions(&wanted));
+    }
+}
+
+#[test]
+fn opposite_mirrors_undo_no_deletion() {
+    for subject in ["t-value", "shared"] {
+        let (mut first, mut second) = Site::opposite();
+        first.register(subject, "a");
+        spread(&mut first, &mut second);
+        for permanent in [false, true] {
+            first.delete(subject, permanent);
+            spread(&mut first, &mut second);
+        }
+    }
+}
+
+#[test]
+fn opposite_mirrors_keep_a_version_that_is_registered_again() {
+    for sees_removal in [false, true] {
+        let (mut first, mut second) = Site::opposite();
+        let id = first.register("keeps-the-id", "a");
+        first.register("shared", "a");
+        first.delete("shared", false);
+        spread(&mut first, &mut second);
+        first.delete("shared", true);
+        if sees_removal {
+            spread(&mut first, &mut second);
+        }
+        assert_eq!(first.register("shared", "a"), id);
+        spread(&mut first, &mut second);
+        for permanent in [false, true] {
+            second.delete("shared", permanent);
+            spread(&mut second, &mut first);
+        }
+    }
+}
+
+#[test]
+fn opposite_mirrors_undo_no_change_of_a_level() {
+    for subject in ["t-value", "shared", ""] {
+        let (mut first, mut second) = Site::opposite();
+        first.register("shared", "a");
+        for level in [v1::Compatibility::Full, v1::Compatibility::None, v1::Compatibility::Unspecified] {
+            first.set_level(subject, level);
+            spread(&mut first, &mut second);
+            assert_eq!([first.level(subject), second.level(subject)], [level; 2]);
+        }
+    }
+}
+
+#[test]
+fn a_level_that_either_cluster_may_have_changed_is_a_problem_until_both_agree() {
+    for restarts in [false, true] {
+        let (mut first, mut second) = Site::opposite();
+        first.register("shared", "a");
+        first.set_level("shared", v1::Compatibility::Full);
+        spread(&mut first, &mut second);
+        first.set_level("shared", v1::Compatibility::Unspecified);
+        if restarts {
+            first.last = MirrorDifferences::default();
+        } else {
+            second.set_level("shared", v1::Compatibility::None);
+        }
+        for _ in 0..2 {
+            assert_eq!(first.copy(&second), 1);
+            assert_eq!(first.level("shared"), v1::Compatibility::Unspecified);
+        }
+        second.set_level("shared", v1::Compatibility::Unspecified);
+        spread(&mut first, &mut second);
+    }
+}
+
+#[test]
+fn a_version_that_a_failover_has_left_behind_never_becomes_the_latest() {
+    let (mut first, mut second) = (Site::default(), Site::default());
+    first.register("t-value", "common");
+    second.copy(&first);
+    let abandoned = first.register("t-value", "abandoned");
+    let latest = second.register("t-value", "latest");
+
+    first.owners.failed_back.insert("t".to_owned());
+    assert_eq!(first.copy(&second), 0);
+    assert!(first.last.notes[0].contains("never got version 2"), "{:?}", first.last.notes);
+    assert_eq!(second.copy(&first), 0);
+    for registry in [&first.registry, &second.registry] {
+        assert_eq!(registry.versions_of("t-value", false).next_back().unwrap().1.id, latest);
+        assert!(registry.schema(abandoned).is_some());
+    }
 }
