@@ -241,14 +241,14 @@ fn the_parts_of_a_message_are_merged() {
 }
 
 #[test]
-fn keys_get_the_bytes_of_earlier_releases_and_extensions_are_printed_last() {
+fn keys_get_the_bytes_of_the_libraries_and_extensions_are_printed_last() {
     let case = Case::of_file(
         "message M { extensions 1; repeated int32 a = 2 [packed = true]; repeated int32 b = 3; }
         extend M { optional int32 e = 1; }",
     );
-    case.assert_pair(b"\x08\x00\x10\x01\x10\x02\x18\x01\x18\x02", "{'a':[1,2],'b':[1,2],'[e]':0}");
-    assert_eq!(case.decode(b"\x12\x02\x01\x02", Times::Plain).unwrap(), "{'a':[1,2],'b':[]}");
-    Case::of("repeated int32 a = 1 [packed = false];").assert_pair(b"\x0a\x02\x01\x02", "{'a':[1,2]}");
+    case.assert_pair(b"\x08\x00\x12\x02\x01\x02\x18\x01\x18\x02", "{'a':[1,2],'b':[1,2],'[e]':0}");
+    assert_eq!(case.decode(b"\x10\x01\x10\x02", Times::Plain).unwrap(), "{'a':[1,2],'b':[]}");
+    Case::of("repeated int32 a = 1 [packed = false];").assert_pair(b"\x08\x01\x08\x02", "{'a':[1,2]}");
     // In proto3, releases up to 0.11 left out an entry's default values, unlike the libraries.
     let map = Case::of("map<string, int32> a = 1;");
     assert_eq!(map.decode(b"\x0a\x00", Times::Plain).unwrap(), "{'a':{'':0}}");

@@ -59,7 +59,7 @@ pub(super) enum Shape {
     Optional,
     Required,
     List {
-        /// For a schema in text, only the syntax decides this, and not the option `packed`. Readers take both forms.
+        /// How it is written. Readers take both forms.
         is_packed: bool,
     },
     /// Entries of the message with this number, which has a key and a value.
@@ -184,10 +184,12 @@ impl Field {
         let wire_type = if is_group { WireType::StartGroup } else { kind.wire_type() };
         let is_extension = proto.extendee.is_some();
         let is_proto3 = file.syntax() == Syntax::Proto3;
+        // The library's own verdict ignores the option in a schema's text.
+        let is_packed = proto.options.as_ref().and_then(|options| options.packed).unwrap_or(is_packed);
         let oneof = proto.oneof_index;
         let shape = match (proto.label(), message) {
             (Label::Repeated, Some(entry)) if kind.as_message().is_some_and(is_entry) => Shape::Map { entry },
-            (Label::Repeated, _) => Shape::List { is_packed },
+            (Label::Repeated, _) => Shape::List { is_packed: is_packed && is_number(wire_type) },
             (Label::Required, _) => Shape::Required,
             (Label::Optional, None) if is_proto3 && oneof.is_none() && !is_extension => Shape::Implicit,
             (Label::Optional, _) => Shape::Optional,
