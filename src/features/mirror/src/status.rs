@@ -1,5 +1,6 @@
 //! [`Status`]: what one broker knows about a mirror's progress. It is only in memory.
 
+use crate::chain;
 use crate::problem::{Findings, Problem, shortened};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -214,6 +215,8 @@ impl Status {
             }
             report.problems.sort();
             report.problems.dedup();
+            // A failover needs the lags of earlier mirrors, so they must not be cut off.
+            report.notes.sort_by_key(|note| !chain::is_note(note));
         }
         GetMirrorStatusResponse {
             problems: shortened(report.problems),

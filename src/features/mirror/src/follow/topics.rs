@@ -347,10 +347,14 @@ impl SourceSettings {
     /// source's brokers are included: without them, a topic could lose records that its source keeps.
     fn copied(&self, link: Link<'_>) -> (Overrides, Vec<String>) {
         let (mut copied, mut refused) = (Overrides::new(), Vec::new());
+        let level = link.image().feature_level();
         for key in COPIED_SETTINGS {
             let Some(value) = link.spec.configs.get(key).or(self.0.get(key)) else { continue };
             match config::normalize(key, value) {
                 Ok(value) if is_default(key, &value) && !link.spec.configs.contains_key(key) => {}
+                Ok(value) if level < config::level_of_key(key) => {
+                    refused.push(format!("{key}={value} needs `thalweg cluster features upgrade` here"));
+                }
                 Ok(value) => _ = copied.insert(key.to_owned(), value),
                 Err(error) => refused.push(error.to_string()),
             }
