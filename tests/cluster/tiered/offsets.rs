@@ -1,7 +1,9 @@
 //! Running consumers get their saved offsets, in the same cluster and in a new one.
 
 use super::*;
-use crate::harness::{Commands, RunningCommand, StoreFault, StoreProxy, Transactional, copy_folder, repeated};
+use crate::harness::{
+    Commands, RunningCommand, StoreFault, StoreProxy, Transactional, copy_folder, repeated,
+};
 use crate::schemas::{numbered, register};
 use std::collections::HashSet;
 use std::fs;

@@ -104,7 +104,7 @@ async fn import_group(groups: &Groups, saved: &SavedGroup, import: Import<'_>) -
     }
     let committed = match import.mode {
         // The coordinator still checks that the id is free, or that of a group.
-        Mode::Check => restore(groups, saved, &[]).await,
+        Mode::Check => restore(groups, saved, &[]).await.map(drop),
         Mode::Apply if import.is_in_use => commit_if_unread(groups, &saved.id, &offsets).await,
         Mode::Apply => restore_all(groups, saved, &offsets).await,
     };
@@ -114,15 +114,18 @@ async fn import_group(groups: &Groups, saved: &SavedGroup, import: Import<'_>) -
     })
 }
 
+/// An offset that is refused keeps no other from its import.
 async fn restore_all(
     groups: &Groups,
     saved: &SavedGroup,
     offsets: &[v1::OffsetToCommit],
 ) -> Result<(), ApiError> {
+    let mut result = Ok(());
     for some in offsets.chunks(OFFSETS_PER_CALL) {
-        restore(groups, saved, some).await?;
+        let response = restore(groups, saved, some).await?;
+        result = result.and(first_refusal(&response));
     }
-    Ok(())
+    result
 }
 
 /// Commits those of the offsets for which the group waits, also if it has members.
@@ -130,10 +133,10 @@ async fn restore(
     groups: &Groups,
     saved: &SavedGroup,
     offsets: &[v1::OffsetToCommit],
-) -> Result<(), ApiError> {
+) -> Result<v1::CommitOffsetsResponse, ApiError> {
     let request = commit_request(&saved.id, offsets);
     let filter = saved.filter.clone();
-    first_refusal(&call::restore(groups, &caller(), request, filter, MirroredOffsets::Unspecified).await?)
+    call::restore(groups, &caller(), request, filter, MirroredOffsets::Unspecified).await
 }
 
 /// Commits the offsets unless the group has others in their topics. It has a part of them after an import that has
@@ -153,11 +156,12 @@ async fn commit_if_unread(groups: &Groups, id: &str, offsets: &[v1::OffsetToComm
     if present.offsets.len() == imported.len() || !present.offsets.iter().all(is_imported) {
         return Ok(());
     }
+    let mut result = Ok(());
     for some in offsets.chunks(OFFSETS_PER_CALL) {
         let (response, _) = groups.commit_offsets(&caller(), commit_request(id, some)).await?;
-        first_refusal(&response)?;
+        result = result.and(first_refusal(&response));
     }
-    Ok(())
+    result
 }
 
 fn commit_request(id: &str, offsets: &[v1::OffsetToCommit]) -> v1::CommitOffsetsRequest {
