@@ -162,6 +162,33 @@ async fn the_offset_of_a_transaction_is_saved_only_after_its_commit() {
     await_checkpoint(&store, &[r#""offset":80"#]);
 }
 
+#[test]
+#[ignore = "slow"]
+fn a_restore_keeps_present_filters_and_gives_a_deleted_group_its_own() {
+    let store = Store::folder();
+    let old = with_saved_group(&store);
+    for group in ["kept", "deleted"] {
+        old.ok(&format!("group reset-offsets {group} --topic t --to-offset 60 --execute"));
+        old.ok(&format!("group configure {group} --filter value={group}"));
+    }
+    await_checkpoint(&store, &["value=kept", "value=deleted"]);
+    drop(old);
+
+    let new = start(&store, 1);
+    new.ok("queue configure g --deliveries 3");
+    let refused = new.cli(&["cluster", "store", "restore", "t", "--dry-run"]).run();
+    assert!(refused.code != 0 && refused.stderr.contains("is a queue"), "{}", refused.stderr);
+    new.ok("queue delete g");
+    new.ok("group configure kept --filter value=new");
+    new.ok("cluster store restore t");
+    assert_eq!(new.json("group configure kept")["filter"], "value=new");
+    assert_eq!(new.json("group configure deleted")["filter"], "value=deleted");
+
+    new.ok("group delete deleted");
+    new.ok("cluster store restore t");
+    assert_eq!(new.json("group configure deleted")["filter"], "value=deleted");
+}
+
 /// Waits until a saved state has this end of `t`.
 fn await_state(store: &Store, end: i64) {
     let folder = store.objects("log")[0].ancestors().nth(3).unwrap().join("state");

@@ -11,8 +11,8 @@ use thalweg_types::{LeaderEpoch, Offset, PartitionId, TopicId};
 pub struct SavedGroup {
     /// The group's id.
     pub id: String,
-    /// Its filter, which can be empty. `None` leaves the filter as it is. An export always has one.
-    pub filter: Option<String>,
+    /// Its filter, which can be empty.
+    pub filter: String,
     /// Empty if the group has a filter, and has not read any topic yet.
     pub offsets: Vec<SavedOffset>,
 }

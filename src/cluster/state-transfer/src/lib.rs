@@ -134,8 +134,8 @@ pub struct Import<'a> {
     /// Whether the output of the work that the parts count as done may be missing. Then only settings and start
     /// positions are imported, and only for readers that have no state yet.
     pub is_ahead: bool,
-    /// `None`: all groups and queues return as they were saved.
-    pub readers: Option<&'a dyn ChosenReaders>,
+    /// `None`: all queues return.
+    pub queues: Option<&'a dyn ChosenQueues>,
     /// Whether the restore of the topics has ended. Then only groups that have not read them get their offsets.
     pub is_in_use: bool,
     /// `None`: the import has a broker's permissions.
@@ -150,18 +150,15 @@ impl<'a> Import<'a> {
             mode,
             is_whole: false,
             is_ahead: false,
-            readers: None,
+            queues: None,
             is_in_use: false,
             requester: None,
         }
     }
 }
 
-/// The groups and queues of a restore that chooses the groups' offsets, and imports them afterwards.
-pub trait ChosenReaders: Sync {
-    /// The offset at which a group resumes. `None` if the group is left out.
-    fn offset_of_group(&self, id: &str, topic: &TopicCopy, partition: PartitionId) -> Option<Offset>;
-
+/// The queues of a restore that leaves some out.
+pub trait ChosenQueues: Sync {
     /// Whether a queue returns. An error refuses the restore.
     fn has_queue(&self, id: &str) -> Result<bool, ApiError>;
 }

@@ -7,7 +7,7 @@ use thalweg_cluster_logs::local::partitions::BrokerTier;
 use thalweg_object_store::offsets_plan::ChosenStates;
 use thalweg_object_store::state::SavedState;
 use thalweg_proto::ApiError;
-use thalweg_state_transfer::{ChosenReaders, Import, Mode, StateKind, TopicCopy};
+use thalweg_state_transfer::{ChosenQueues, Import, Mode, StateKind, TopicCopy};
 use thalweg_types::ErrorCode;
 
 /// The errors of a reader whose id is taken, or whose shard is full.
@@ -27,7 +27,7 @@ pub(crate) struct StateImport<'a> {
     pub tiering: &'a Tiering,
     pub tier: &'a BrokerTier,
     pub targets: Vec<StateTarget<'a>>,
-    pub readers: &'a dyn ChosenReaders,
+    pub queues: &'a dyn ChosenQueues,
     pub mode: Mode,
     /// See [`Import::is_whole`].
     pub is_whole: bool,
@@ -70,7 +70,7 @@ impl StateImport<'_> {
             let import = Import {
                 is_whole: self.is_whole,
                 is_ahead,
-                readers: Some(self.readers),
+                queues: Some(self.queues),
                 ..Import::of(&topics, self.mode)
             };
             self.import_state(owner, state, kind, import).await?;
@@ -96,7 +96,7 @@ impl StateImport<'_> {
             for part in parts {
                 match self.tiering.states.of(kind).import(part, import).await {
                     Err(error) if self.skips_conflicts && CONFLICTS.contains(&error.code) => {
-                        tracing::error!(%error, "a group or queue does not get its saved state");
+                        tracing::error!(%error, "a queue does not get its saved state");
                     }
                     imported => imported?,
                 }

@@ -85,7 +85,7 @@ impl StateSaver {
         let waits =
             |topic: &TopicImage| topic.awaits_restored_offsets() || topic.lacks_offsets_lost_at(lost_at);
         let in_use = image.topics().filter(|topic| topic.uses_tier() && !waits(topic));
-        // A restore can bring back a deleted topic too. Of two with the same name, the later one has the filters.
+        // A restore can bring back a deleted topic too. Of two with the same name, the later one has the queues.
         let deleted = image.deleted_topics().filter(|deleted| deleted.topic.uses_tier());
         let deleted = deleted.map(|deleted| as_itself(&deleted.topic));
         let topics = Vec::from_iter(deleted.chain(in_use.map(|topic| as_itself(topic))));
@@ -110,7 +110,9 @@ impl StateSaver {
         topics: &[TopicCopy],
         exported: &mut Exported,
     ) -> Result<(), ApiError> {
-        for kind in StateKind::ALL.into_iter().filter(|kind| !kind.is_saved_before_uploads()) {
+        // The checkpoints have the groups.
+        let is_due = |kind: &StateKind| *kind != StateKind::Groups && !kind.is_saved_before_uploads();
+        for kind in StateKind::ALL.into_iter().filter(is_due) {
             let (parts, mut receiver) = Parts::channel();
             let store = async {
                 let mut next = Vec::new();

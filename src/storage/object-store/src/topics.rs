@@ -43,7 +43,7 @@ pub struct SavedTopic {
 pub type SavedGroups = BTreeMap<String, Vec<SavedOffset>>;
 
 /// The committed offset of a group in one partition.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedOffset {
     /// The partition.
     pub partition: i32,
@@ -54,6 +54,14 @@ pub struct SavedOffset {
     /// The group has read no record of a later leader epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_epoch: Option<i32>,
+    /// The group's filter from these offsets on. Only its first offset in a topic has it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub filter: String,
+}
+
+/// The filter that belongs to a group's offsets in a topic, which can be empty. `None` without offsets.
+pub fn filter_of(offsets: &[SavedOffset]) -> Option<&str> {
+    offsets.first().map(|first| first.filter.as_str())
 }
 
 impl SavedTopic {

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use std::future::ready;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_state_transfer::{
-    Cut, Import, Mirrored, Parts, Replacement, SavedGroup, SavedOffset, TopicCopy, TopicState, decode_part,
-    encode_part,
+    Cut, Import, Mirrored, Mode, Parts, Replacement, SavedGroup, SavedOffset, TopicCopy, TopicState,
+    decode_part, encode_part,
 };
 use thalweg_types::{LeaderEpoch, Offset, PartitionId};
 
@@ -27,9 +27,7 @@ impl TopicState for MemoryGroups {
                 if cut.has_reader(&id)? {
                     let read = || Ok(offsets.into_iter().filter_map(saved_offset).collect());
                     let offsets = self.serve(&id, read).await?;
-                    parts
-                        .send(encode_part(&vec![SavedGroup { id, filter: Some(String::new()), offsets }]))
-                        .await;
+                    parts.send(encode_part(&vec![SavedGroup { id, filter: String::new(), offsets }])).await;
                 }
             }
             Ok(())
@@ -38,7 +36,7 @@ impl TopicState for MemoryGroups {
 
     fn import<'a>(&'a self, part: Bytes, import: Import<'a>) -> CallFuture<'a, ()> {
         Box::pin(async move {
-            if import.readers.is_some() {
+            if import.mode == Mode::Check {
                 return Ok(());
             }
             for SavedGroup { id, offsets, .. } in decode_part::<Vec<SavedGroup>>(&part)? {

@@ -130,7 +130,7 @@ impl Replacement for MirroredGroups<'_> {
                 continue;
             }
             let difference = self.all.entry(id).or_default();
-            difference.source_filter = filter;
+            difference.source_filter = Some(filter);
             for offset in offsets {
                 difference.removed.remove(&(offset.topic, offset.partition));
             }

@@ -17,7 +17,7 @@ use thalweg_state_transfer::{
 use thalweg_types::group::GroupId;
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
 use thalweg_types::transaction::{EndMarker, UNKNOWN_MARKER};
-use thalweg_types::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, Timestamp, TopicName};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, ProducerEpoch, Timestamp, TopicName};
 
 /// The most offsets in one call. With the longest metadata that Kafka allows, it has less than 4 MiB.
 const OFFSETS_PER_CALL: usize = 100;
@@ -33,7 +33,7 @@ impl TopicState for Groups {
                 for (id, group) in SavedShard::load(cut, shard).await?.groups {
                     let with = |offsets: &[SavedOffset]| SavedGroup {
                         id: id.to_string(),
-                        filter: Some(group.filter.clone()),
+                        filter: group.filter.clone(),
                         offsets: offsets.to_vec(),
                     };
                     let offsets = offsets_in(&group, &topics);
@@ -83,29 +83,23 @@ impl TopicState for Groups {
 async fn import_group(groups: &Groups, saved: &SavedGroup, import: Import<'_>) -> Result<(), ApiError> {
     let to_commit = |one: &SavedOffset| {
         let topic = import.topics.iter().find(|topic| topic.source_id == one.topic)?;
-        let (offset, epoch) = match import.readers {
-            Some(readers) => (readers.offset_of_group(&saved.id, topic, one.partition)?, LeaderEpoch::NONE),
-            None => (one.offset, one.leader_epoch),
-        };
         Some(v1::OffsetToCommit {
             topic: topic.name.to_string(),
             topic_id: topic.id.0.to_vec().into(),
             partition: one.partition.get(),
-            offset: offset.get(),
+            offset: one.offset.get(),
             metadata: one.metadata.clone(),
-            leader_epoch: (epoch != LeaderEpoch::NONE).then(|| epoch.get()),
+            leader_epoch: (one.leader_epoch != LeaderEpoch::NONE).then(|| one.leader_epoch.get()),
         })
     };
     let offsets = Vec::from_iter(saved.offsets.iter().filter_map(to_commit));
-    // A restore that chooses the offsets imports them afterwards, so only a filter is due now.
-    let has_filter = saved.filter.as_ref().is_some_and(|filter| !filter.is_empty());
-    if offsets.is_empty() || (import.readers.is_some() && !has_filter) {
+    if offsets.is_empty() {
         return Ok(());
     }
     let committed = match import.mode {
         // The coordinator still checks that the id is free, or that of a group.
         Mode::Check => restore(groups, saved, &[]).await.map(drop),
-        Mode::Apply if import.is_in_use => commit_if_unread(groups, &saved.id, &offsets).await,
+        Mode::Apply if import.is_in_use => commit_if_unread(groups, saved, &offsets).await,
         Mode::Apply => restore_all(groups, saved, &offsets).await,
     };
     committed.map_err(|error| {
@@ -135,13 +129,18 @@ async fn restore(
     offsets: &[v1::OffsetToCommit],
 ) -> Result<v1::CommitOffsetsResponse, ApiError> {
     let request = commit_request(&saved.id, offsets);
-    let filter = saved.filter.clone();
+    let filter = Some(saved.filter.clone());
     call::restore(groups, &caller(), request, filter, MirroredOffsets::Unspecified).await
 }
 
 /// Commits the offsets unless the group has others in their topics. It has a part of them after an import that has
 /// failed. Fails for a group with members.
-async fn commit_if_unread(groups: &Groups, id: &str, offsets: &[v1::OffsetToCommit]) -> Result<(), ApiError> {
+async fn commit_if_unread(
+    groups: &Groups,
+    saved: &SavedGroup,
+    offsets: &[v1::OffsetToCommit],
+) -> Result<(), ApiError> {
+    let id = saved.id.as_str();
     let topics = BTreeSet::from_iter(offsets.iter().map(|one| one.topic.clone()));
     let whole = |topic: String| v1::TopicPartitions { topic, ..Default::default() };
     let request = v1::FetchOffsetsRequest {
@@ -156,12 +155,29 @@ async fn commit_if_unread(groups: &Groups, id: &str, offsets: &[v1::OffsetToComm
     if present.offsets.len() == imported.len() || !present.offsets.iter().all(is_imported) {
         return Ok(());
     }
+    if !saved.filter.is_empty() {
+        configure_if_new(groups, saved).await?;
+    }
     let mut result = Ok(());
     for some in offsets.chunks(OFFSETS_PER_CALL) {
         let (response, _) = groups.commit_offsets(&caller(), commit_request(id, some)).await?;
         result = result.and(first_refusal(&response));
     }
     result
+}
+
+/// Gives a group its saved filter, unless it has a filter or offsets. Its present setting applies to all its topics.
+async fn configure_if_new(groups: &Groups, saved: &SavedGroup) -> Result<(), ApiError> {
+    let request = |filter| v1::ConfigureGroupRequest { group_id: saved.id.clone(), filter };
+    let is_new = match groups.configure_group(&caller(), request(None)).await {
+        Ok((present, _)) => present.filter.is_empty() && present.offsets.is_empty(),
+        Err(error) if error.code == ErrorCode::UnknownGroup => true,
+        Err(error) => return Err(error),
+    };
+    if is_new {
+        drop(groups.configure_group(&caller(), request(Some(saved.filter.clone()))).await?);
+    }
+    Ok(())
 }
 
 fn commit_request(id: &str, offsets: &[v1::OffsetToCommit]) -> v1::CommitOffsetsRequest {

@@ -52,9 +52,7 @@ impl TopicState for Queues {
                 return Ok(());
             }
             let parts = saved.into_parts(&source_names(import.topics));
-            if parts.is_empty()
-                || !import.readers.map_or(Ok(true), |readers| readers.has_queue(id.as_str()))?
-            {
+            if parts.is_empty() || !import.queues.map_or(Ok(true), |queues| queues.has_queue(id.as_str()))? {
                 return Ok(());
             }
             for part in parts {

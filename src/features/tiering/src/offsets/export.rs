@@ -17,6 +17,8 @@ use thalweg_types::{ErrorCode, PartitionId, TopicId};
 #[derive(Default)]
 pub(crate) struct LiveOffsets {
     pub topics: BTreeMap<TopicId, SavedGroups>,
+    /// The filters of those groups, and of the groups that have nothing else.
+    pub filters: BTreeMap<String, String>,
     /// The partitions of `__consumer_offsets` whose groups are missing, with the causes.
     pub failed_shards: BTreeMap<PartitionId, ApiError>,
     /// How much of `__consumer_offsets` was read.
@@ -59,18 +61,23 @@ impl LiveOffsets {
     }
 
     fn add(&mut self, group: SavedGroup, image: &MetadataImage) {
+        if !group.filter.is_empty() {
+            self.filters.insert(group.id.clone(), group.filter.clone());
+        }
         for one in group.offsets {
             let topic = image.topic_by_id(one.topic);
             let Some(state) = topic.and_then(|topic| topic.partition(one.partition)) else { continue };
             // Not every client commits an epoch, and one that has outlived a cluster can commit a wrong one.
             let epoch = one.leader_epoch.get();
-            let saved = SavedOffset {
+            let offsets = self.topics.entry(one.topic).or_default().entry(group.id.clone()).or_default();
+            let filter = if offsets.is_empty() { group.filter.clone() } else { String::new() };
+            offsets.push(SavedOffset {
                 partition: one.partition.get(),
                 offset: one.offset.get(),
                 metadata: one.metadata,
                 leader_epoch: (0..=state.leader_epoch.get()).contains(&epoch).then_some(epoch),
-            };
-            self.topics.entry(one.topic).or_default().entry(group.id.clone()).or_default().push(saved);
+                filter,
+            });
         }
     }
 }

@@ -16,11 +16,10 @@ use crate::state::as_itself;
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use thalweg_cluster_logs::local::partitions::BrokerTier;
-use thalweg_metadata::TopicImage;
 use thalweg_metadata::tier::TierChange;
 use thalweg_object_store::{TierError, offsets_plan, topics};
 use thalweg_proto::ApiError;
-use thalweg_state_transfer::{Import, Mode, SavedGroup, SavedOffset, StateKind, encode_part};
+use thalweg_state_transfer::{Import, Mode, SavedGroup, SavedOffset, StateKind, TopicCopy, encode_part};
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionId, Retriable, TopicId};
 
 /// How many groups get their offsets at the same time.
@@ -56,34 +55,43 @@ pub(crate) async fn apply(
     let Some(topic) = image.topic_by_id(id) else {
         return Err(ApiError::new(ErrorCode::UnknownTopic, "the topic was deleted during its restore"));
     };
-    let failed = import(tiering, topic, offsets, !topic.awaits_offsets).await;
+    let topics = [as_itself(topic)];
+    let how = Import { is_in_use: !topic.awaits_offsets, ..Import::of(&topics, Mode::Apply) };
+    let failed = import(tiering, &topics[0], offsets, how).await;
     if topic.awaits_offsets && failed.values().all(is_permanent) {
         tiering.local.partitions.change_tier(TierChange::OffsetsRestored(id)).await?;
     }
     Ok(failed)
 }
 
-/// Imports the planned offsets of all groups in a topic, and returns the groups that have failed. For `is_in_use`,
-/// see [`Import::is_in_use`].
+/// The groups whose ids a queue has. Changes nothing, and leaves other failures to [`apply`].
+pub(crate) async fn conflicts(tiering: &Tiering, topic: TopicCopy, offsets: &TopicOffsets) -> Vec<ApiError> {
+    let topics = [topic];
+    let failed = import(tiering, &topics[0], offsets, Import::of(&topics, Mode::Check)).await;
+    failed.into_values().filter(|error| error.code == ErrorCode::WrongGroupKind).collect()
+}
+
+/// Imports the planned offsets and filters of all groups in a topic, and returns the groups that have failed.
 async fn import(
     tiering: &Tiering,
-    topic: &TopicImage,
+    topic: &TopicCopy,
     offsets: &TopicOffsets,
-    is_in_use: bool,
+    import: Import<'_>,
 ) -> BTreeMap<String, ApiError> {
-    let topics = [as_itself(topic)];
-    let import = Import { is_in_use, ..Import::of(&topics, Mode::Apply) };
     let mut imports = Vec::new();
     for (id, planned) in &offsets.groups {
         let offsets = planned.offsets.iter().map(|saved| SavedOffset {
-            topic: topic.id,
+            topic: topic.source_id,
             partition: PartitionId(saved.partition),
             offset: Offset(saved.offset),
             leader_epoch: LeaderEpoch::NONE,
             metadata: saved.metadata.clone(),
         });
-        let part =
-            encode_part(&vec![SavedGroup { id: id.clone(), filter: None, offsets: offsets.collect() }]);
+        let part = encode_part(&vec![SavedGroup {
+            id: id.clone(),
+            filter: planned.filter().to_owned(),
+            offsets: offsets.collect(),
+        }]);
         imports.push(async move { (id, tiering.states.of(StateKind::Groups).import(part, import).await) });
     }
     let mut failed = BTreeMap::new();

@@ -4,10 +4,10 @@
 use super::{Choice, SourceTopic, TopicOffsets, import, is_permanent, plan};
 use crate::backup::{describe, load_description};
 use crate::saved_state::{StateImport, StateTarget};
+use crate::state::as_itself;
 use crate::watch::task_spec;
 use crate::{AT_ONCE, Tiering, api_error, count};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::local::partitions::{BrokerTier, Work};
@@ -18,11 +18,11 @@ use thalweg_object_store::offsets_plan::choose_states;
 use thalweg_object_store::topics::SavedTopic;
 use thalweg_object_store::{Folder, Manifest};
 use thalweg_proto::ApiError;
-use thalweg_state_transfer::{ChosenReaders, Mode, StateKind, TopicCopy};
+use thalweg_state_transfer::{ChosenQueues, Import, Mode, StateKind, TopicCopy};
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
 use thalweg_types::shard::shard_of;
 use thalweg_types::tier::TierState;
-use thalweg_types::{ErrorCode, Offset, PartitionId, TopicId};
+use thalweg_types::{ErrorCode, PartitionId};
 
 const RECOVERING: Work = Work {
     name: "lost offsets",
@@ -99,7 +99,7 @@ async fn recover_topics(
     }
     let sources = Vec::from_iter(stored.iter().map(StoredTopic::source));
     let planned = plan(tier, tier.owner(), &sources, Choice::default()).await.map_err(api_error)?;
-    import_lost(tiering, tier, image, &stored, &planned.topics).await?;
+    import_lost(tiering, tier, image, &stored).await?;
     let mut done = Vec::new();
     for (StoredTopic { topic, .. }, offsets) in stored.iter().zip(planned.topics) {
         match commit_lost(tiering, image, topic, offsets).await {
@@ -114,13 +114,12 @@ async fn recover_topics(
     result
 }
 
-/// Imports the queues and the filters of the shards that have lost records. `planned` has the offsets of each topic.
+/// Imports the queues of the shards that have lost records.
 async fn import_lost(
     tiering: &Tiering,
     tier: &BrokerTier,
     image: &MetadataImage,
     stored: &[StoredTopic],
-    planned: &[TopicOffsets],
 ) -> Result<(), ApiError> {
     let owner = tier.owner();
     let sources = Vec::from_iter(stored.iter().map(StoredTopic::source));
@@ -131,19 +130,16 @@ async fn import_lost(
         states,
         topic: stored.as_copy(),
     });
-    let topics =
-        stored.iter().zip(planned).map(|(stored, offsets)| (stored.topic.id, (&*stored.topic, offsets)));
     let import = StateImport {
         tiering,
         tier,
         targets: targets.collect(),
-        readers: &LostReaders { image, topics: topics.collect() },
+        queues: &LostQueues { image, topics: stored },
         mode: Mode::Apply,
         is_whole: true,
         takes_newest: false,
         skips_conflicts: true,
     };
-    import.run(StateKind::Groups).await?;
     import.run(StateKind::Queues).await?;
     tracing::warn!(
         topics = stored.len(),
@@ -158,19 +154,14 @@ fn waits(image: &MetadataImage, topic: &TopicImage, id: &str) -> bool {
     image.offsets_wait(topic, shard_of(id, shards)).is_some()
 }
 
-struct LostReaders<'a> {
+struct LostQueues<'a> {
     image: &'a MetadataImage,
-    topics: BTreeMap<TopicId, (&'a TopicImage, &'a TopicOffsets)>,
+    topics: &'a [StoredTopic],
 }
 
-impl ChosenReaders for LostReaders<'_> {
-    fn offset_of_group(&self, id: &str, topic: &TopicCopy, partition: PartitionId) -> Option<Offset> {
-        let (topic, offsets) = self.topics.get(&topic.id)?;
-        if waits(self.image, topic, id) { offsets.offset_of(id, partition) } else { None }
-    }
-
+impl ChosenQueues for LostQueues<'_> {
     fn has_queue(&self, id: &str) -> Result<bool, ApiError> {
-        Ok(self.topics.values().any(|(topic, _)| waits(self.image, topic, id)))
+        Ok(self.topics.iter().any(|stored| waits(self.image, &stored.topic, id)))
     }
 }
 
@@ -182,13 +173,17 @@ async fn commit_lost(
     mut offsets: TopicOffsets,
 ) -> Result<(), ApiError> {
     offsets.groups.retain(|group, _| waits(image, topic, group.as_str()));
-    let failed = import(tiering, topic, &offsets, false).await;
+    let topics = [as_itself(topic)];
+    let failed = import(tiering, &topics[0], &offsets, Import::of(&topics, Mode::Apply)).await;
     if let Some(error) = failed.values().find(|error| !is_permanent(error)) {
         return Err(ApiError::new(error.code, format!("{}: {}", topic.name, error.message)));
     }
     for (group, planned) in &offsets.groups {
         let topic = &topic.name;
         let repeated = planned.repeated;
+        if let Some(later_filter) = &planned.later_filter {
+            tracing::warn!(%group, %topic, later_filter, "a group goes back to offsets from before its last filter");
+        }
         match failed.get(group) {
             Some(error) => tracing::error!(%group, %topic, %error, "a group cannot get its saved offsets"),
             None => tracing::warn!(%group, %topic, repeated, "a group has got saved offsets for lost ones"),

@@ -4,7 +4,7 @@ use super::Restore;
 use super::lineage::is_restored_from;
 use super::plan::RestorePlan;
 use super::records::folder;
-use super::state::OF_READERS_AND_WRITERS;
+use super::state::PROGRESS;
 use super::topic::{Stage, TopicPlan};
 use crate::{api_error, offsets};
 use thalweg_metadata::tier::TierChange;
@@ -35,7 +35,7 @@ impl Restore<'_> {
         }
 
         self.progress.begin("restoring queues and delayed records", 0);
-        self.import_state(&plan.topics, &OF_READERS_AND_WRITERS, Mode::Apply).await?;
+        self.import_state(&plan.topics, &PROGRESS, Mode::Apply).await?;
         self.end_import(&plan.topics).await?;
 
         // This lets the consumers start, so the topics to which they write must exist by now.

@@ -8,6 +8,7 @@
 //! source, so the same request at any broker finds what is done and does the rest.
 
 mod execute;
+mod groups;
 mod jobs;
 mod lineage;
 mod plan;

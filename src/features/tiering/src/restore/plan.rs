@@ -1,13 +1,11 @@
 //! [`RestorePlan`]: all that a restore will do. Making it changes nothing.
 
 use super::Restore;
-use super::state::OF_READERS_AND_WRITERS;
+use super::state::PROGRESS;
 use super::topic::{Stage, TopicPlan};
-use crate::offsets::LiveOffsets;
 use crate::{api_error, histories, offsets};
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use thalweg_metadata::{MetadataImage, TopicImage};
+use thalweg_metadata::MetadataImage;
 use thalweg_object_store::offsets_plan::choose_states;
 use thalweg_proto::ApiError;
 use thalweg_state_transfer::{Mode, RestoredSchemas, protect_copy};
@@ -48,7 +46,7 @@ impl Restore<'_> {
             plan.not_restored.push("the deny rules for groups, queues and other topics".to_owned());
         }
         if self.request.skip_denied_groups {
-            let text = "the queues that you may not read, and the filters of such groups, not even with a later restore";
+            let text = "the queues that you may not read, not even with a later restore";
             plan.not_restored.push(text.to_owned());
         }
         let describe = |candidate| self.describe(&image, candidate);
@@ -65,9 +63,9 @@ impl Restore<'_> {
             let checked = self.protect(topic, Mode::Check).await;
             topic.refusals.extend(checked.err());
         }
-        self.skip_started_groups(&image, &mut plan.topics).await;
+        self.compare_groups(&image, &mut plan.topics).await;
         self.progress.begin("checking queues and delayed records", 0);
-        self.import_state(&plan.topics, &OF_READERS_AND_WRITERS, Mode::Check).await?;
+        self.import_state(&plan.topics, &PROGRESS, Mode::Check).await?;
         if !self.request.without_schemas {
             self.progress.begin("checking schemas", 0);
             plan.schemas = self.import_stored(&plan.topics, Mode::Check).await?;
@@ -142,7 +140,7 @@ impl Restore<'_> {
         }
         if !without_state.is_empty() {
             plan.not_restored.push(format!(
-                "the queues, filters, delayed records and deny rules of topics for which the store has none: {}",
+                "the queues, delayed records and deny rules of topics for which the store has none: {}",
                 self.visible_names(&without_state)
             ));
         }
@@ -160,33 +158,6 @@ impl Restore<'_> {
             ));
         }
         Ok(())
-    }
-
-    /// In topics that are in use, leaves out the groups that are known to have offsets there. The import checks
-    /// that again, and reports a shard that fails.
-    async fn skip_started_groups(&self, image: &Arc<MetadataImage>, topics: &mut [TopicPlan]) {
-        let has_groups =
-            |topic: &&mut TopicPlan| topic.stage == Stage::Finished && !topic.offsets.groups.is_empty();
-        let in_use = Vec::from_iter(topics.iter_mut().filter(has_groups));
-        if in_use.is_empty() {
-            return;
-        }
-        self.progress.begin("reading the offsets of groups", 0);
-        let ids = BTreeSet::from_iter(in_use.iter().map(|topic| topic.id));
-        let is_in_use = |topic: &TopicImage| ids.contains(&topic.id);
-        let mut present = LiveOffsets::export(self.tiering, image, is_in_use).await;
-        for topic in in_use {
-            let readers = present.topics.remove(&topic.id).unwrap_or_default().into_keys();
-            let started =
-                BTreeSet::from_iter(readers.filter(|group| topic.offsets.groups.contains_key(group)));
-            topic.offsets.groups.retain(|group, _| !started.contains(group));
-            if self.request.offsets_before_ms.is_some() && !started.is_empty() {
-                topic.warnings.push(format!(
-                    "the groups {started:?} keep their offsets; to replace them, first run \
-                     `thalweg group delete-offsets`"
-                ));
-            }
-        }
     }
 
     /// Lists topics of an old cluster, without the names that the caller may not know.

@@ -9,20 +9,16 @@ use thalweg_object_store::Manifest;
 use thalweg_object_store::state::PartsObject;
 use thalweg_proto::ApiError;
 use thalweg_state_transfer::{
-    ChosenReaders, Import, Mode, Requester, RestoredSchemas, StateKind, StoredCut, TopicCopy,
+    ChosenQueues, Import, Mode, Requester, RestoredSchemas, StateKind, StoredCut, TopicCopy,
 };
+use thalweg_types::Timestamp;
 use thalweg_types::access::{Operation, Resource};
-use thalweg_types::{Offset, PartitionId, Timestamp, TopicId};
 
 /// The time limit for checking or restoring the schemas.
 const SCHEMAS_TIME: Duration = Duration::from_secs(120);
 
-/// The kinds that a topic gets after its creation. It needs its deny rules and schemas before.
-pub(super) const OF_READERS_AND_WRITERS: [StateKind; 3] =
-    [StateKind::Groups, StateKind::Queues, StateKind::DelayedRecords];
-
-/// The kinds that must not be ahead of the restored records.
-const PROGRESS: [StateKind; 2] = [StateKind::Queues, StateKind::DelayedRecords];
+/// The kinds that must not be ahead of the restored records. A topic gets them after its creation.
+pub(super) const PROGRESS: [StateKind; 2] = [StateKind::Queues, StateKind::DelayedRecords];
 
 impl Restore<'_> {
     /// Imports some kinds of state into the topics whose restore is not finished.
@@ -35,13 +31,11 @@ impl Restore<'_> {
         // The cluster's other deny rules return with all topics, also if each was restored by its name before.
         let is_for_all = self.request.all && kinds == [StateKind::DenyRules];
         let is_due = |topic: &&TopicPlan| (is_for_all || topic.stage != Stage::Finished) && !topic.is_own();
-        let unfinished = topics.iter().filter(is_due);
-        let readers = Readers { restore: self, topics: unfinished.map(|topic| (topic.id, topic)).collect() };
         let import = StateImport {
             tiering: self.tiering,
             tier: self.tier,
-            targets: readers.topics.values().map(|topic| topic.target()).collect(),
-            readers: &readers,
+            targets: topics.iter().filter(is_due).map(TopicPlan::target).collect(),
+            queues: self,
             mode,
             is_whole: self.request.all,
             takes_newest: self.request.newest_offsets,
@@ -115,7 +109,7 @@ impl Restore<'_> {
 }
 
 impl TopicPlan {
-    fn target(&self) -> StateTarget<'_> {
+    pub(super) fn target(&self) -> StateTarget<'_> {
         let topic = TopicCopy {
             source_name: self.source.saved.name.clone(),
             source_id: self.source.id,
@@ -127,18 +121,9 @@ impl TopicPlan {
     }
 }
 
-struct Readers<'a> {
-    restore: &'a Restore<'a>,
-    topics: BTreeMap<TopicId, &'a TopicPlan>,
-}
-
-impl ChosenReaders for Readers<'_> {
-    fn offset_of_group(&self, id: &str, topic: &TopicCopy, partition: PartitionId) -> Option<Offset> {
-        self.topics.get(&topic.id)?.offsets.offset_of(id, partition)
-    }
-
+impl ChosenQueues for Restore<'_> {
     fn has_queue(&self, id: &str) -> Result<bool, ApiError> {
-        let Restore { caller, request, .. } = self.restore;
+        let Restore { caller, request, .. } = self;
         if request.skip_denied_groups {
             return Ok(caller.access.may(Operation::Read, Resource::group(id)));
         }

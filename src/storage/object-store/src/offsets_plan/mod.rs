@@ -18,7 +18,7 @@ use coverage::Coverage;
 use object_store::ObjectStore;
 use search::Search;
 use std::collections::{BTreeMap, BTreeSet};
-use thalweg_types::{Offset, PartitionId, Timestamp, TopicId, TopicName};
+use thalweg_types::{Timestamp, TopicId, TopicName};
 
 /// A topic whose groups are restored.
 #[derive(Debug, Clone, Copy)]
@@ -61,14 +61,6 @@ pub struct TopicOffsets {
     pub is_unchecked: bool,
 }
 
-impl TopicOffsets {
-    /// The offset at which a group resumes in a partition.
-    pub fn offset_of(&self, group: &str, partition: PartitionId) -> Option<Offset> {
-        let planned = &self.groups.get(group)?.offsets;
-        planned.iter().find(|saved| saved.partition == partition.get()).map(|saved| Offset(saved.offset))
-    }
-}
-
 /// The planned offsets of one group in one topic.
 #[derive(Debug, Clone, Default)]
 pub struct PlannedGroup {
@@ -80,6 +72,22 @@ pub struct PlannedGroup {
     pub repeated: u64,
     /// The time of the checkpoint. `None` if no checkpoint was used.
     pub saved_at: Option<Timestamp>,
+    /// The newest saved filter, if the group goes back to offsets that it had with another one.
+    pub later_filter: Option<String>,
+}
+
+impl PlannedGroup {
+    /// The filter with which the group resumes.
+    pub fn filter(&self) -> &str {
+        topics::filter_of(&self.offsets).unwrap_or_default()
+    }
+
+    /// Replaces that filter.
+    pub fn set_filter(&mut self, filter: &str) {
+        if let Some(first) = self.offsets.first_mut() {
+            filter.clone_into(&mut first.filter);
+        }
+    }
 }
 
 /// Plans the offsets for topics in the folder `owner`. Changes nothing, and holds one checkpoint in memory

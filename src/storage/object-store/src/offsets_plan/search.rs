@@ -3,7 +3,7 @@
 use super::coverage::StoredRecords;
 use super::{Choice, PlannedGroup, SourceTopic, TopicOffsets};
 use crate::Manifest;
-use crate::topics::{SavedGroups, SavedOffset};
+use crate::topics::{SavedGroups, SavedOffset, filter_of};
 use std::collections::BTreeMap;
 use thalweg_types::{LeaderEpoch, Timestamp, TopicId};
 
@@ -113,6 +113,8 @@ impl<'a> Search<'a> {
             };
             let mut planned = plan_group(safe, newest, self.source.manifests);
             planned.saved_at = covered.map(|(_, taken_at)| *taken_at);
+            let described = self.source.saved.groups.get(group).and_then(|offsets| filter_of(offsets));
+            plan_filter(&mut planned, safe, filter_of(newest).or(described).unwrap_or_default());
             groups.insert(group.clone(), planned);
         }
         TopicOffsets { is_unchecked: is_unchecked && !groups.is_empty(), groups }
@@ -132,11 +134,22 @@ fn plan_group(safe: &[SavedOffset], newest: &[SavedOffset], manifests: &[Manifes
         // The text of a commit belongs to its offset.
         let commit = newest.into_iter().chain(safe).find(|saved| saved.offset == offset);
         let metadata = commit.map(|saved| saved.metadata.clone()).unwrap_or_default();
-        planned.offsets.push(SavedOffset { partition, offset, metadata, leader_epoch: None });
+        planned.offsets.push(SavedOffset { partition, offset, metadata, ..SavedOffset::default() });
         planned.partitions_ahead += u32::from(newest.is_some_and(|saved| saved.offset > reached));
         planned.repeated = planned.repeated.saturating_add(reached.abs_diff(offset));
     }
     planned
+}
+
+/// A group that reads records again gets the filter with which it has read them. Another one would skip some.
+fn plan_filter(planned: &mut PlannedGroup, safe: &[SavedOffset], newest: &str) {
+    match filter_of(safe) {
+        Some(earlier) if planned.repeated > 0 && earlier != newest => {
+            planned.set_filter(earlier);
+            planned.later_filter = Some(newest.to_owned());
+        }
+        _ => planned.set_filter(newest),
+    }
 }
 
 fn by_partition(offsets: &[SavedOffset]) -> BTreeMap<i32, &SavedOffset> {

@@ -40,7 +40,7 @@ fn manifest(topic: TopicId, end: i64, second_epoch: Option<i64>) -> Manifest {
 }
 
 fn groups(offsets: &[(&str, i64)]) -> SavedGroups {
-    let saved = |offset| SavedOffset { partition: 0, offset, metadata: String::new(), leader_epoch: Some(0) };
+    let saved = |offset| SavedOffset { offset, leader_epoch: Some(0), ..SavedOffset::default() };
     offsets.iter().map(|(group, offset)| (group.to_string(), vec![saved(*offset)])).collect()
 }
 
@@ -244,4 +244,20 @@ async fn a_checkpoint_without_a_topic_that_was_undeleted_later_is_not_covered() 
     assert_eq!(bucket.offsets().await, [30]);
     bucket.save(taken(&[("g", 30)], 30), false).await;
     assert_eq!(bucket.offsets().await, [20]);
+}
+
+#[tokio::test]
+async fn a_group_that_goes_back_gets_the_filter_that_it_had_there() {
+    for (newest_offset, expected) in [(30, ("early", Some("late"))), (20, ("late", None))] {
+        let mut bucket = Bucket::new().await;
+        for (offset, output_end, filter) in [(20, 20, "early"), (newest_offset, 30, "late")] {
+            let mut checkpoint = taken(&[("g", offset)], output_end);
+            checkpoint.topics[0].groups.get_mut("g").unwrap()[0].filter = filter.to_owned();
+            bucket.save(checkpoint, false).await;
+        }
+        let plan = bucket.plan(Choice::default()).await;
+        let group = &plan.topics[0].groups["g"];
+        assert_eq!(group.offsets[0].offset, 20);
+        assert_eq!((group.filter(), group.later_filter.as_deref()), expected);
+    }
 }

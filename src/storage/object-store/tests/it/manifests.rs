@@ -134,7 +134,7 @@ async fn the_stored_bytes_stay_the_same() {
         bytes: 7,
         groups: [(
             "g".to_owned(),
-            vec![topics::SavedOffset { partition: 0, offset: 4, metadata: "m".into(), leader_epoch: None }],
+            vec![topics::SavedOffset { offset: 4, metadata: "m".into(), ..Default::default() }],
         )]
         .into(),
     };
