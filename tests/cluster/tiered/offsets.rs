@@ -179,6 +179,10 @@ fn a_restore_keeps_present_filters_and_gives_a_deleted_group_its_own() {
     let refused = new.cli(&["cluster", "store", "restore", "t", "--dry-run"]).run();
     assert!(refused.code != 0 && refused.stderr.contains("is a queue"), "{}", refused.stderr);
     new.ok("queue delete g");
+    new.create_topic("other", 1, &[]);
+    new.ok("group reset-offsets kept --topic other --to-offset 0 --execute");
+    let refused = new.cli(&["cluster", "store", "restore", "t"]).run();
+    assert!(refused.code != 0 && refused.stderr.contains("here without one"), "{}", refused.stderr);
     new.ok("group configure kept --filter value=new");
     new.ok("cluster store restore t");
     assert_eq!(new.json("group configure kept")["filter"], "value=new");

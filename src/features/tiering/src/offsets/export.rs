@@ -17,7 +17,7 @@ use thalweg_types::{ErrorCode, PartitionId, TopicId};
 #[derive(Default)]
 pub(crate) struct LiveOffsets {
     pub topics: BTreeMap<TopicId, SavedGroups>,
-    /// The filters of those groups, and of the groups that have nothing else.
+    /// The filters of those groups, which can be empty, and of the groups that have nothing else.
     pub filters: BTreeMap<String, String>,
     /// The partitions of `__consumer_offsets` whose groups are missing, with the causes.
     pub failed_shards: BTreeMap<PartitionId, ApiError>,
@@ -61,9 +61,7 @@ impl LiveOffsets {
     }
 
     fn add(&mut self, group: SavedGroup, image: &MetadataImage) {
-        if !group.filter.is_empty() {
-            self.filters.insert(group.id.clone(), group.filter.clone());
-        }
+        self.filters.insert(group.id.clone(), group.filter.clone());
         for one in group.offsets {
             let topic = image.topic_by_id(one.topic);
             let Some(state) = topic.and_then(|topic| topic.partition(one.partition)) else { continue };

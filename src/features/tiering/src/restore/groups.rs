@@ -6,6 +6,8 @@ use crate::offsets::{self, LiveOffsets};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use thalweg_metadata::{MetadataImage, TopicImage};
+use thalweg_proto::ApiError;
+use thalweg_types::ErrorCode;
 
 impl Restore<'_> {
     /// A group in a shard that cannot be read counts as new. The import checks it again, and reports the failure.
@@ -15,9 +17,9 @@ impl Restore<'_> {
             return;
         }
         self.progress.begin("reading the offsets of groups", 0);
-        let ids = BTreeSet::from_iter(with_groups.iter().map(|topic| topic.id));
-        let is_restored = |topic: &TopicImage| ids.contains(&topic.id);
-        let mut present = LiveOffsets::export(self.tiering, image, is_restored).await;
+        // A filter applies to all topics of its group. Those that still wait for their offsets do not count.
+        let is_in_use = |topic: &TopicImage| !topic.internal && !topic.awaits_restored_offsets();
+        let mut present = LiveOffsets::export(self.tiering, image, is_in_use).await;
         for topic in with_groups {
             if topic.stage == Stage::Finished {
                 let readers = present.topics.remove(&topic.id).unwrap_or_default();
@@ -26,7 +28,7 @@ impl Restore<'_> {
                 let conflicts = offsets::conflicts(self.tiering, topic.target().topic, &topic.offsets).await;
                 topic.refusals.extend(conflicts);
             }
-            keep_present_filters(topic, &present.filters);
+            compare_filters(topic, &present.filters);
         }
     }
 
@@ -35,27 +37,45 @@ impl Restore<'_> {
         let started = BTreeSet::from_iter(readers.filter(|group| topic.offsets.groups.contains_key(group)));
         topic.offsets.groups.retain(|group, _| !started.contains(group));
         if self.request.offsets_before_ms.is_some() && !started.is_empty() {
+            let started = Vec::from_iter(started).join(", ");
             topic.warnings.push(format!(
-                "the groups {started:?} keep their offsets; to replace them, first run `thalweg group delete-offsets`"
+                "the groups {started} keep their offsets; to replace them, first run `thalweg group delete-offsets`"
             ));
         }
     }
 }
 
 /// A filter of this cluster is newer than a saved one. Names each group that does not get its newest saved filter.
-fn keep_present_filters(topic: &mut TopicPlan, filters: &BTreeMap<String, String>) {
+fn compare_filters(topic: &mut TopicPlan, filters: &BTreeMap<String, String>) {
     for (id, planned) in &mut topic.offsets.groups {
-        let saved = planned.filter().to_owned();
-        if let Some(present) = filters.get(id).filter(|present| **present != saved) {
-            planned.set_filter(present);
-            topic
-                .warnings
-                .push(format!("the group {id:?} keeps its filter {present:?}; it was saved with {saved:?}"));
-        } else if let Some(later) = &planned.later_filter {
-            topic.warnings.push(format!(
-                "the group {id:?} goes back to its filter {saved:?}, so that it reads the same records again; \
-                 it was changed to {later:?} later, which `thalweg group configure` repeats"
-            ));
+        let saved = shown(planned.filter());
+        match filters.get(id).filter(|present| *present != planned.filter()) {
+            Some(present) if present.is_empty() => {
+                let message = format!(
+                    "the group {id} was saved with {saved}, and reads other topics here without one; give it a \
+                     filter with `thalweg group configure`, or delete it"
+                );
+                topic.refusals.push(ApiError::new(ErrorCode::PolicyViolation, message));
+            }
+            Some(present) => {
+                planned.set_filter(present);
+                topic
+                    .warnings
+                    .push(format!("the group {id} keeps {}; it was saved with {saved}", shown(present)));
+            }
+            None => {
+                if let Some(later) = &planned.later_filter {
+                    topic.warnings.push(format!(
+                        "the group {id} goes back to {saved}, so that it reads the same records again; it had {} \
+                         later, which you can set with `thalweg group configure`",
+                        shown(later)
+                    ));
+                }
+            }
         }
     }
+}
+
+fn shown(filter: &str) -> String {
+    if filter.is_empty() { "no filter".to_owned() } else { format!("the filter {filter:?}") }
 }

@@ -22,6 +22,8 @@ pub(super) struct Search<'a> {
     covered: BTreeMap<String, (Vec<SavedOffset>, Timestamp)>,
     /// Whether a whole checkpoint was covered. Groups that it lacks began later.
     has_all_covered: bool,
+    /// The filter of each group in its earliest checkpoint so far.
+    first_filters: BTreeMap<String, String>,
 }
 
 impl<'a> Search<'a> {
@@ -35,6 +37,7 @@ impl<'a> Search<'a> {
             has_all_newest: false,
             covered: BTreeMap::new(),
             has_all_covered: false,
+            first_filters: BTreeMap::new(),
         }
     }
 
@@ -72,6 +75,11 @@ impl<'a> Search<'a> {
         self.has_checkpoint = true;
         self.add_missing_groups(groups);
         self.has_all_newest |= !is_partial;
+        for (group, offsets) in groups {
+            if let Some(filter) = filter_of(offsets) {
+                self.first_filters.insert(group.clone(), filter.to_owned());
+            }
+        }
     }
 
     fn add_missing_groups(&mut self, groups: &SavedGroups) {
@@ -114,7 +122,9 @@ impl<'a> Search<'a> {
             let mut planned = plan_group(safe, newest, self.source.manifests);
             planned.saved_at = covered.map(|(_, taken_at)| *taken_at);
             let described = self.source.saved.groups.get(group).and_then(|offsets| filter_of(offsets));
-            plan_filter(&mut planned, safe, filter_of(newest).or(described).unwrap_or_default());
+            let first = self.first_filters.get(group).map(String::as_str);
+            let earlier = filter_of(safe).or(first);
+            plan_filter(&mut planned, earlier, filter_of(newest).or(described).unwrap_or_default());
             groups.insert(group.clone(), planned);
         }
         TopicOffsets { is_unchecked: is_unchecked && !groups.is_empty(), groups }
@@ -142,8 +152,8 @@ fn plan_group(safe: &[SavedOffset], newest: &[SavedOffset], manifests: &[Manifes
 }
 
 /// A group that reads records again gets the filter with which it has read them. Another one would skip some.
-fn plan_filter(planned: &mut PlannedGroup, safe: &[SavedOffset], newest: &str) {
-    match filter_of(safe) {
+fn plan_filter(planned: &mut PlannedGroup, earlier: Option<&str>, newest: &str) {
+    match earlier {
         Some(earlier) if planned.repeated > 0 && earlier != newest => {
             planned.set_filter(earlier);
             planned.later_filter = Some(newest.to_owned());

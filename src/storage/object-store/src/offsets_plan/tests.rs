@@ -261,3 +261,18 @@ async fn a_group_that_goes_back_gets_the_filter_that_it_had_there() {
         assert_eq!((group.filter(), group.later_filter.as_deref()), expected);
     }
 }
+
+#[tokio::test]
+async fn a_group_that_begins_again_gets_its_first_filter() {
+    let mut bucket = Bucket::new().await;
+    bucket.save(taken(&[], 20), false).await;
+    for (offset, filter) in [(10, "early"), (20, "late")] {
+        let mut checkpoint = taken(&[("g", offset)], 30);
+        checkpoint.topics[0].groups.get_mut("g").unwrap()[0].filter = filter.to_owned();
+        bucket.save(checkpoint, false).await;
+    }
+    let plan = bucket.plan(Choice::default()).await;
+    let group = &plan.topics[0].groups["g"];
+    assert_eq!(group.offsets[0].offset, 0);
+    assert_eq!((group.filter(), group.later_filter.as_deref()), ("early", Some("late")));
+}
