@@ -1,4 +1,4 @@
-//! Chooses the [`SavedState`]s from which restored topics get their queues, delayed records, filters and deny rules.
+//! Chooses the [`SavedState`]s from which restored topics get their queues, delayed records and deny rules.
 
 use super::SourceTopic;
 use super::coverage::Coverage;

@@ -420,7 +420,8 @@ fn a_level_that_either_cluster_may_have_changed_is_a_problem_until_both_agree() 
 
 #[test]
 fn a_version_that_a_failover_has_left_behind_never_becomes_the_latest() {
-    let (mut first, mut second) = (Site::default(), Site::default());
+    let mut first = Site::default();
+    let mut second = Site::default();
     first.register("t-value", "common");
     second.copy(&first);
     let abandoned = first.register("t-value", "abandoned");
