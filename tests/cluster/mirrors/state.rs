@@ -133,19 +133,30 @@ fn a_conflict_shows_before_the_source_is_fenced_and_dead_letters_wait_for_the_pr
 
 #[test]
 #[ignore = "slow"]
-fn mirrors_in_opposite_directions_keep_no_removed_denial_for_each_other() {
+fn mirrors_in_opposite_directions_undo_no_change_of_a_denial_or_a_schema() {
     let (first, second) = (Site::with_topic(&[]), Site::start());
     second.ok("topic create other --partitions 1");
     first.ok("acl add analyst read subject:t-value --deny");
+    first.command("schema register shared - --format avro").input(r#""int""#).run().ok();
+    first.ok("schema configure --compatibility full");
     second.ok(&format!("mirror create m --from {} --exclude other", first.kafka));
     first.ok(&format!("mirror create m --from {} --exclude t --schemas=true", second.kafka));
     await_text(&second, "acl list", "analyst");
+    await_text(&second, "schema list", "shared");
     second.ok("mirror pause m");
+    first.ok("schema delete shared");
+    first.ok("schema configure --compatibility none");
+    second.command("schema register later - --format avro").input(r#""long""#).run().ok();
+    assert!(!await_text(&first, "schema list", "later").contains("shared"));
     first.ok("acl remove analyst read subject:t-value --deny");
     second.ok("acl add other-user read other --deny");
     assert!(!await_text(&first, "acl list", "other-user").contains("analyst"));
     second.ok("mirror resume m");
     await_absent(&second, "acl list", "analyst");
+    await_absent(&second, "schema list", "shared");
+    for site in [&first, &second] {
+        await_text(site, "schema configure", "NONE");
+    }
 }
 
 #[test]

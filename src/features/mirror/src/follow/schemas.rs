@@ -1,6 +1,6 @@
 //! Reads the topic of the source's schema registry, and lets this cluster's registry follow it.
 
-use super::Link;
+use super::{Link, state};
 use crate::own_caller;
 use crate::problem::{Findings, Problem};
 use crate::source::{View, positions};
@@ -58,12 +58,14 @@ impl Reader {
         }
         self.read(link, &view, name, topic).await?;
 
-        let owners = owners(link, all, name == SCHEMAS_TOPIC);
+        let is_thalweg = name == SCHEMAS_TOPIC;
+        let has_times = is_thalweg && state::is_carried(link, &all.address).await?;
+        let owners = TopicOwners { has_times, ..owners(link, all, is_thalweg) };
         let is_current = self.copied.as_ref().is_some_and(|(end, at, last_owners)| {
             *end == self.next && at.elapsed() < REPEAT_INTERVAL && *last_owners == owners
         });
         if !self.registry.is_empty() && !is_current {
-            let registry = self.registry.for_copy(owners.clone(), &self.differences);
+            let registry = self.registry.for_copy(owners.clone());
             self.differences = link.mirrors.destination.copy_schemas(&own_caller(), registry).await?;
             self.copied = Some((self.next, Instant::now(), owners));
         }
@@ -141,7 +143,8 @@ impl Reader {
     }
 }
 
-/// Which cluster owns which topic. A Thalweg source may follow this cluster if it has a topic that is writable here.
+/// Which cluster owns which topic. A Thalweg source may follow this cluster if that has a writable topic, also one that
+/// the mirror's user cannot see at the source.
 fn owners(link: Link<'_>, all: &View, is_thalweg: bool) -> TopicOwners {
     let image = link.image();
     let mut owners = TopicOwners::default();
@@ -156,9 +159,11 @@ fn owners(link: Link<'_>, all: &View, is_thalweg: bool) -> TopicOwners {
             if link.spec.is_failback && origin.phase == Phase::Copying {
                 owners.failed_back.insert(name.to_owned());
             }
-        } else if is_thalweg && !topic.is_read_only() && all.topic(name).is_some() {
-            owners.here.insert(name.to_owned());
+        } else if is_thalweg && !topic.is_read_only() {
             owners.is_mutual = true;
+            if all.topic(name).is_some() {
+                owners.here.insert(name.to_owned());
+            }
         }
     }
     owners

@@ -27,6 +27,7 @@ mod workers;
 pub use statistics::RefusedWrites;
 pub use thalweg_schema_rules::Part;
 
+use mirror::with_change_times;
 use parking_lot::Mutex;
 use replica::{Replica, Snapshot, Written, unknown_outcome};
 use rights::SubjectRights;
@@ -282,6 +283,7 @@ impl Schemas {
                 if records.iter().any(takes_ids) {
                     self.skip_saved_ids(caller, &base).await?;
                 }
+                let records = with_change_times(&base.registry, records, self.change_time())?;
                 match self.replica.write(caller, &base, records).await? {
                     Written::Yes(_) => return Ok(answer),
                     Written::Perhaps => may_have_happened = true,

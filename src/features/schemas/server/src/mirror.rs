@@ -7,8 +7,11 @@ use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
 use thalweg_metadata::TopicImage;
 use thalweg_metadata::mirror::Mirror;
-use thalweg_proto::v1;
+use thalweg_proto::internal::v1::SchemaRecord;
+use thalweg_proto::{ApiError, v1};
 use thalweg_schema_rules::{Change, MirrorDifferences, Registry, SourceRegistry};
+use thalweg_types::Timestamp;
+use thalweg_types::feature_level::MIRRORED_STATE_LEVEL;
 
 impl Schemas {
     /// Makes this registry agree with the source's.
@@ -21,6 +24,12 @@ impl Schemas {
             let plan = move |base: &Snapshot| base.registry.mirror(&source);
             self.write_in_parts(&self.replica, caller, plan).await
         })
+    }
+
+    /// The time to store with a change of this cluster. `None` while some brokers may be unable to read it.
+    pub(crate) fn change_time(&self) -> Option<Timestamp> {
+        let is_readable = self.context.metadata.image().feature_level() >= MIRRORED_STATE_LEVEL;
+        is_readable.then(|| self.context.clock.now())
     }
 
     /// Chooses how a registration stays out of the way of other clusters.
@@ -67,5 +76,17 @@ impl Schemas {
             };
             self.skip_ids(caller, last).await
         })
+    }
+}
+
+/// Adds the time from [`Schemas::change_time`] to the records of a change.
+pub(crate) fn with_change_times(
+    base: &Registry,
+    records: Vec<SchemaRecord>,
+    now: Option<Timestamp>,
+) -> Result<Vec<SchemaRecord>, ApiError> {
+    match now {
+        Some(now) => base.with_change_times(records, now),
+        None => Ok(records),
     }
 }

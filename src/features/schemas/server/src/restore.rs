@@ -1,6 +1,7 @@
 //! Adds saved registries to this one.
 
 use crate::Schemas;
+use crate::mirror::with_change_times;
 use crate::replica::Snapshot;
 use crate::rights::SubjectRights;
 use crate::workers::{on_worker, with_large_stack};
@@ -62,11 +63,13 @@ impl Schemas {
             sources.push(SourceCluster { registry, required, last_used_id, reused_ids });
         }
         let access = caller.access.clone();
+        let now = self.change_time();
         let plan = move |base: &Snapshot| {
             let mut change = plan_restore(&base.registry, &sources, &SubjectRights(&access))?;
             if mode == Mode::Check {
                 change.records.clear();
             }
+            change.records = with_change_times(&base.registry, change.records, now)?;
             Ok(change)
         };
         let restored = self.write_in_parts(&self.replica, caller, plan).await?;

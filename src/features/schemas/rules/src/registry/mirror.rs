@@ -3,14 +3,15 @@
 mod confluent;
 mod numbers;
 mod owners;
+mod round;
 
-use super::import::copy_one;
+use super::change_times::{Item, Setting};
 use super::records::Key;
-use super::settings::{check_settings, name};
+use super::settings::check_settings;
 use super::{AllRights, Change, Draft, Registry, VersionKey};
 use imbl::ordmap::DiffItem::{Add, Remove, Update};
-use numbers::Numbers;
-use owners::SeenSettings;
+use round::Round;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use thalweg_proto::internal::v1::SchemaRecord;
 use thalweg_proto::{ApiError, v1};
@@ -37,8 +38,6 @@ pub struct SourceRegistry {
     configured: imbl::OrdSet<Arc<str>>,
     left_out: confluent::LeftOut,
     owners: TopicOwners,
-    /// What the last copy has seen.
-    seen: SeenSettings,
     /// Whether the modes of its subjects are copied. Those of Confluent's registry are not read.
     has_modes: bool,
 }
@@ -83,14 +82,40 @@ impl SourceRegistry {
         Ok(())
     }
 
-    /// The input of the next copy. `last` is the result of the one before, or the default.
-    pub fn for_copy(&self, owners: TopicOwners, last: &MirrorDifferences) -> SourceRegistry {
-        SourceRegistry { owners, seen: last.seen.clone(), ..self.clone() }
+    /// The input of a copy.
+    pub fn for_copy(&self, owners: TopicOwners) -> SourceRegistry {
+        SourceRegistry { owners, ..self.clone() }
     }
 
-    /// The subjects whose settings are copied.
-    fn followed_settings(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.configured.iter().filter(|subject| !self.owners.is_own(subject))
+    /// The subjects whose settings are copied to `own`. A time tells of settings whose deletion compaction has removed.
+    fn configured_subjects<'a>(&'a self, own: &'a Registry) -> BTreeSet<&'a str> {
+        let has_time = |subject: &&Arc<str>| {
+            let mut items = Setting::ALL.into_iter().map(|setting| Item::setting(subject, setting));
+            items.any(|item| self.state.change_times.of(item).is_some())
+        };
+        let subjects = self.configured.iter().chain(own.settings.keys().filter(has_time));
+        subjects.map(|subject| &**subject).filter(|subject| !self.owners.is_own(subject)).collect()
+    }
+
+    /// The versions that the source has deleted permanently, each with its id. They include those of `own` whose deletion
+    /// compaction has removed.
+    fn removed_versions(&self, own: &Registry) -> Vec<(VersionKey, i32)> {
+        let mut removed = Vec::from_iter(self.removed.iter().cloned());
+        for (id, key) in &own.by_id {
+            if self.state.has_removed(&key.0, *id) && own.is_gone_from(&self.state, &key.0, *id) {
+                removed.push((key.clone(), *id));
+            }
+        }
+        removed.retain(|((subject, _), _)| !self.owners.is_own(subject));
+        // A schema has a higher id than those that it references, so it is removed before them.
+        removed.sort_by_key(|(_, id)| std::cmp::Reverse(*id));
+        removed
+    }
+
+    /// Which settings of a subject are copied.
+    fn followed_settings(&self, subject: &str) -> Vec<Setting> {
+        let is_followed = |setting: &Setting| *setting != Setting::Mode || self.has_mode_of(subject);
+        Setting::ALL.into_iter().filter(is_followed).collect()
     }
 
     /// Whether the mode of a subject is copied. That of the registry is not, because a source is often made read-only
@@ -115,93 +140,18 @@ impl SourceRegistry {
 pub struct MirrorDifferences {
     /// What cannot be copied, for example because an id means another schema here.
     pub problems: Vec<String>,
-    /// The subjects whose versions differ here, for example in their numbers.
+    /// The subjects that differ here on purpose, for example in the numbers of their versions.
     pub notes: Vec<String>,
-    seen: SeenSettings,
 }
 
 impl Registry {
     /// Makes this registry agree with a source: ids, versions, deletions and settings. [`TopicOwners`] has the
     /// exceptions.
     pub fn mirror(&self, source: &SourceRegistry) -> Result<Change<MirrorDifferences>, ApiError> {
-        let mut draft = Draft::new(self);
-        let mut problems = Vec::new();
-        // The source may have changed a read-only subject in between.
-        for subject in source.followed_settings().filter(|subject| source.has_mode_of(subject)) {
-            let writable = v1::SubjectSettings {
-                mode: v1::SubjectMode::Unspecified.into(),
-                ..self.own_settings(subject)
-            };
-            replace_settings(&mut draft, subject, writable)?;
-        }
-        let mode_records = draft.records.len();
-
-        // A schema has a higher id than those that it references, so it is removed before them.
-        let mut removed = Vec::from_iter(source.removed.iter());
-        removed.retain(|((subject, _), _)| !source.owners.is_own(subject));
-        removed.sort_by_key(|(_, id)| std::cmp::Reverse(*id));
-        for (key, id) in removed {
-            let is_gone_under_any_number = draft.state.is_gone_from(&source.state, &key.0, *id);
-            let is_removed = |own: &&VersionKey| {
-                let is_gone = is_gone_under_any_number || (*own == key && !source.state.has_id_at(key, *id));
-                is_gone && !source.is_registered_again(self, own, *id)
-            };
-            for own in
-                Vec::from_iter(draft.state.versions_in_subject(&key.0, *id).filter(is_removed).cloned())
-            {
-                if let Err(error) = remove(&mut draft, &own) {
-                    problems.push(problem(&own, &error));
-                }
-            }
-        }
-
-        let numbers = Numbers::new(&draft.state, &source.state);
-        let mut waiting = Vec::from_iter(source.state.by_id.iter().filter_map(|(_, key)| {
-            let version = numbers.translate(source.state.exported(key)?);
-            let is_due = !source.owners.is_own(&key.0)
-                && !draft.state.agrees(&version)
-                && !source.is_outdated(&draft.state, &version);
-            is_due.then_some((key, version))
-        }));
-        // After an import at the source, a schema can have a lower id than one that it references.
-        let failures = loop {
-            let before = waiting.len();
-            let mut failures = Vec::new();
-            waiting.retain(|(key, version)| {
-                let request =
-                    v1::ImportSchemasRequest { versions: vec![version.clone()], ..Default::default() };
-                let Err(error) = copy_one(&mut draft, &request) else { return false };
-                failures.push(problem(key, &error));
-                true
-            });
-            if waiting.len() == before {
-                break failures;
-            }
-        };
-        problems.extend(failures);
-        source.copy_past_removals(&mut draft)?;
-        let mut notes = source.set_aside_uncopied(&mut draft)?;
-
-        if draft.records.len() == mode_records {
-            draft = Draft::new(self);
-        }
-        let mut seen = SeenSettings { of_source: Some(source.state.settings.clone()), ..Default::default() };
-        for subject in source.followed_settings() {
-            let wanted = source.wanted_settings(self, &draft.state, subject);
-            let settings = wanted.unwrap_or_else(|| self.own_settings(subject));
-            let why = match replace_settings(&mut draft, subject, settings) {
-                Ok(()) if wanted.is_some() => continue,
-                Ok(()) => "either cluster may have changed them; set the same in both".to_owned(),
-                Err(error) => error.message,
-            };
-            problems.push(format!("the settings of {}: {why}", name(subject)));
-            seen.unsettled.insert(Arc::clone(subject));
-        }
-        draft.add(draft.state.skip_ids(source.state.highest_id))?;
-        notes.extend(source.other_latest_versions(&draft.state));
-        notes.extend(numbers.notes(&draft.state));
-        let answer = MirrorDifferences { problems, notes, seen };
-        Ok(Change { records: draft.records, answer })
+        let mut round = Round::new(self, source);
+        round.copy_versions()?;
+        round.copy_settings()?;
+        round.finish()
     }
 
     /// Whether a source that has deleted an id from a subject no longer has it there, and has meant this registry's schema.
@@ -261,10 +211,6 @@ fn remove(draft: &mut Draft, (subject, number): &VersionKey) -> Result<(), ApiEr
         }
     }
     Ok(())
-}
-
-fn problem((subject, number): &VersionKey, error: &ApiError) -> String {
-    format!("version {number} of subject {subject:?}: {}", error.message)
 }
 
 #[cfg(test)]

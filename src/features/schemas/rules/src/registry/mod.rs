@@ -2,6 +2,7 @@
 
 mod backup;
 mod candidate;
+mod change_times;
 mod check;
 mod chosen_id;
 mod delete;
@@ -69,6 +70,7 @@ pub struct Registry {
     first_skipped_id: Option<i32>,
     /// The permanently deleted versions, each with the fingerprint of its schema.
     removed: OrdMap<removed::RemovedKey, Bytes>,
+    change_times: change_times::ChangeTimes,
     /// The metadata version of the last loss of records that was repaired, or 0.
     repaired_loss: u64,
     by_fingerprint: OrdSet<(Bytes, i32)>,

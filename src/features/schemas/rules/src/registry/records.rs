@@ -9,7 +9,9 @@
 //! | 5 in two bytes, the id in four, 16 bytes of the subject's SHA-256 | `BytesValue` with a fingerprint |
 //! | 6 in two bytes | `Int32Value` with the first skipped id |
 //! | 7 in two bytes | `UInt64Value` with the last repaired loss |
+//! | 8 in two bytes, an id or a setting's number in four, 16 bytes as for 5 | `Int64Value` with the time of the last change |
 
+use super::change_times::Item;
 use super::removed::RemovedKey;
 use super::{Registry, VersionKey};
 use bytes::Bytes;
@@ -32,6 +34,7 @@ pub(super) enum Key {
     Removed(RemovedKey),
     FirstSkippedId,
     RepairedLoss,
+    ChangeTime(Item),
 }
 
 impl Key {
@@ -46,10 +49,11 @@ impl Key {
             Key::Removed(key) => [&[0, 5][..], &key.id.to_be_bytes(), &key.subject_hash].concat(),
             Key::FirstSkippedId => vec![0, 6],
             Key::RepairedLoss => vec![0, 7],
+            Key::ChangeTime(item) => [&[0, 8][..], &item.number.to_be_bytes(), &item.subject_hash].concat(),
         }
     }
 
-    fn decode(bytes: &[u8]) -> Option<Key> {
+    pub(super) fn decode(bytes: &[u8]) -> Option<Key> {
         Some(match bytes {
             [0, 1] => Key::HighestId,
             [0, 2, id @ ..] => Key::Schema(i32::from_be_bytes(id.try_into().ok()?)),
@@ -64,6 +68,13 @@ impl Key {
             }
             [0, 6] => Key::FirstSkippedId,
             [0, 7] => Key::RepairedLoss,
+            [0, 8, rest @ ..] => {
+                let (number, hash) = rest.split_first_chunk()?;
+                Key::ChangeTime(Item {
+                    number: i32::from_be_bytes(*number),
+                    subject_hash: hash.try_into().ok()?,
+                })
+            }
             _ => return None,
         })
     }
@@ -137,6 +148,10 @@ impl Registry {
             }
             Key::RepairedLoss => {
                 self.repaired_loss = decode(record)?.unwrap_or_default();
+                return Ok(());
+            }
+            Key::ChangeTime(item) => {
+                self.change_times.apply(item, decode(record)?);
                 return Ok(());
             }
             Key::Removed(key) => {

@@ -20,9 +20,13 @@ pub(super) struct RemovedKey {
 
 impl RemovedKey {
     fn new(subject: &str, id: i32) -> RemovedKey {
-        let hash = digest(&SHA256, subject.as_bytes());
-        RemovedKey { id, subject_hash: *hash.as_ref().first_chunk().expect("a SHA-256 has 32 bytes") }
+        RemovedKey { id, subject_hash: subject_hash(subject) }
     }
+}
+
+/// Stands for a subject in records that outlive it.
+pub(super) fn subject_hash(subject: &str) -> [u8; 16] {
+    *digest(&SHA256, subject.as_bytes()).as_ref().first_chunk().expect("a SHA-256 has 32 bytes")
 }
 
 impl Registry {

@@ -1,5 +1,7 @@
 use super::*;
+use proptest::prelude::*;
 use serde_json::{Value, json};
+use thalweg_types::Timestamp;
 
 fn schema(source: &mut SourceRegistry, subject: &str, version: i32, value: Option<Value>) {
     let key = json!({"keytype": "SCHEMA", "subject": subject, "version": version, "magic": 1});
@@ -284,12 +286,14 @@ struct Site {
     topic: SourceRegistry,
     owners: TopicOwners,
     last: MirrorDifferences,
+    /// The time on its clock.
+    now: i64,
 }
 
 impl Site {
     /// Two clusters that copy each other. The first one owns the topic `t`.
     fn opposite() -> (Site, Site) {
-        let mutual = TopicOwners { is_mutual: true, ..Default::default() };
+        let mutual = TopicOwners { is_mutual: true, has_times: true, ..Default::default() };
         let first = TopicOwners { here: ["t".to_owned()].into(), ..mutual.clone() };
         let second = TopicOwners { source: ["t".to_owned()].into(), ..mutual };
         (Site { owners: first, ..Default::default() }, Site { owners: second, ..Default::default() })
@@ -302,27 +306,37 @@ impl Site {
         }
     }
 
+    fn change(&mut self, records: Vec<SchemaRecord>) {
+        self.write(&self.registry.with_change_times(records, Timestamp(self.now)).unwrap());
+    }
+
+    /// Lets a mirror read the topic again, after compaction has removed all deletions.
+    fn compact(&mut self) {
+        self.topic.removed.clear();
+        self.topic.configured = self.registry.settings.keys().cloned().collect();
+    }
+
     fn register(&mut self, subject: &str, field: &str) -> i32 {
         let text = money(field).to_string();
         let schema = v1::Schema { format: v1::SchemaFormat::Avro.into(), text, ..Default::default() };
         let request =
             v1::RegisterSchemaRequest { subject: subject.into(), schema: Some(schema), ..Default::default() };
         let change = self.registry.register_beside_source(&request, &AllRights).unwrap();
-        self.write(&change.records);
+        self.change(change.records);
         change.answer.version.unwrap().id
     }
 
     fn delete(&mut self, subject: &str, permanent: bool) {
         let request = v1::DeleteSchemaVersionsRequest { subject: subject.into(), version: None, permanent };
         let change = self.registry.delete(&request, &AllRights).unwrap();
-        self.write(&change.records);
+        self.change(change.records);
     }
 
     fn set_level(&mut self, subject: &str, level: v1::Compatibility) {
         let mut draft = Draft::new(&self.registry);
         let settings = v1::SubjectSettings { compatibility: level.into(), ..Default::default() };
         replace_settings(&mut draft, subject, settings).unwrap();
-        self.write(&draft.records);
+        self.change(draft.records);
     }
 
     fn level(&self, subject: &str) -> v1::Compatibility {
@@ -331,7 +345,7 @@ impl Site {
 
     /// Runs one round, and returns the number of its problems.
     fn copy(&mut self, source: &Site) -> usize {
-        let change = self.registry.mirror(&source.topic.for_copy(self.owners.clone(), &self.last)).unwrap();
+        let change = self.registry.mirror(&source.topic.for_copy(self.owners.clone())).unwrap();
         self.write(&change.records);
         self.last = change.answer;
         self.last.problems.len()
@@ -397,24 +411,120 @@ fn opposite_mirrors_undo_no_change_of_a_level() {
 }
 
 #[test]
-fn a_level_that_either_cluster_may_have_changed_is_a_problem_until_both_agree() {
-    for restarts in [false, true] {
-        let (mut first, mut second) = Site::opposite();
-        first.register("shared", "a");
-        first.set_level("shared", v1::Compatibility::Full);
-        spread(&mut first, &mut second);
-        first.set_level("shared", v1::Compatibility::Unspecified);
-        if restarts {
-            first.last = MirrorDifferences::default();
-        } else {
-            second.set_level("shared", v1::Compatibility::None);
+fn a_level_that_is_changed_back_stays() {
+    let (mut first, mut second) = Site::opposite();
+    first.set_level("shared", v1::Compatibility::Full);
+    spread(&mut first, &mut second);
+    first.set_level("shared", v1::Compatibility::None);
+    second.copy(&first);
+    first.set_level("shared", v1::Compatibility::Full);
+    first.copy(&second);
+    assert_eq!(first.last.notes, ["subject \"shared\" keeps a change of this cluster that the source lacks"]);
+    spread(&mut first, &mut second);
+    assert_eq!([first.level("shared"), second.level("shared")], [v1::Compatibility::Full; 2]);
+    assert_eq!(first.last.notes, [""; 0]);
+}
+
+#[test]
+fn of_two_changes_the_later_one_wins_and_other_settings_stay() {
+    let (mut first, mut second) = Site::opposite();
+    first.now = 10;
+    first.set_level("", v1::Compatibility::Full);
+    first.set_level("shared", v1::Compatibility::Full);
+    second.now = 20;
+    second.set_level("shared", v1::Compatibility::None);
+    let normalize = v1::SubjectSettings { normalize: Some(true), ..Default::default() };
+    second.change(vec![Key::Settings("".into()).set(&normalize)]);
+    spread(&mut first, &mut second);
+    for site in [&first, &second] {
+        assert_eq!(site.level("shared"), v1::Compatibility::None);
+        assert_eq!(site.level(""), v1::Compatibility::Full);
+        assert_eq!(site.registry.own_settings("").normalize, Some(true));
+    }
+}
+
+#[test]
+fn a_cluster_without_topics_of_its_own_follows_its_source() {
+    let mut primary = Site::default();
+    let mut standby = Site { now: 100, ..Default::default() };
+    primary.register("shared", "a");
+    primary.set_level("shared", v1::Compatibility::Full);
+    standby.copy(&primary);
+    standby.delete("shared", false);
+    standby.set_level("shared", v1::Compatibility::None);
+    assert_eq!(standby.copy(&primary), 0);
+    assert_eq!(versions(&standby.registry), versions(&primary.registry));
+    assert_eq!(standby.level("shared"), v1::Compatibility::Full);
+}
+
+/// What happens in one of two clusters that copy each other.
+#[derive(Debug, Clone, Copy)]
+enum Step {
+    /// Registers the shared subject's schema, soft-deletes it or deletes it permanently, whichever is next.
+    ChangeVersion,
+    SetLevel(v1::Compatibility),
+    Copy,
+    Compact,
+}
+
+fn steps() -> impl Strategy<Value = Vec<Step>> {
+    let all = vec![
+        Step::ChangeVersion,
+        Step::ChangeVersion,
+        Step::SetLevel(v1::Compatibility::Unspecified),
+        Step::SetLevel(v1::Compatibility::Full),
+        Step::SetLevel(v1::Compatibility::None),
+        Step::Copy,
+        Step::Copy,
+        Step::Compact,
+    ];
+    prop::collection::vec(prop::sample::select(all), 0..12)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    /// The clusters take turns with their changes. The first one's clock is ahead.
+    #[test]
+    fn opposite_mirrors_undo_nothing(turns in prop::collection::vec((steps(), any::<u16>()), 1..4)) {
+        let (mut active, mut other) = Site::opposite();
+        active.now = 1_000;
+        active.register("keeps-the-id", "a");
+        spread(&mut active, &mut other);
+        for (steps, directions) in turns {
+            for (index, step) in steps.into_iter().enumerate() {
+                take_step(step, directions >> index & 1 == 0, &mut active, &mut other);
+            }
+            let level = active.level("shared");
+            spread(&mut active, &mut other);
+            assert_eq!([active.level("shared"), other.level("shared")], [level; 2]);
+            std::mem::swap(&mut active, &mut other);
         }
-        for _ in 0..2 {
-            assert_eq!(first.copy(&second), 1);
-            assert_eq!(first.level("shared"), v1::Compatibility::Unspecified);
+    }
+}
+
+/// Changes `active`, or runs one of the mirrors. The one towards `active` must change nothing.
+fn take_step(step: Step, is_towards_active: bool, active: &mut Site, other: &mut Site) {
+    match step {
+        Step::ChangeVersion => {
+            let is_deleted = active.registry.version("shared", -1, true).map(|(_, one)| one.is_deleted);
+            match is_deleted {
+                Some(is_deleted) => active.delete("shared", is_deleted),
+                None => {
+                    active.register("shared", "a");
+                }
+            }
         }
-        second.set_level("shared", v1::Compatibility::Unspecified);
-        spread(&mut first, &mut second);
+        Step::SetLevel(level) => active.set_level("shared", level),
+        Step::Compact if is_towards_active => other.compact(),
+        Step::Compact => active.compact(),
+        Step::Copy if is_towards_active => {
+            let before = active.registry.clone();
+            assert_eq!(active.copy(other), 0);
+            assert_eq!(versions(&active.registry), versions(&before));
+            assert_eq!(active.registry.settings, before.settings);
+        }
+        Step::Copy => assert_eq!(other.copy(active), 0),
     }
 }
 
