@@ -117,14 +117,16 @@ pub async fn plan(
             continue;
         };
         coverage.note(id.series, &checkpoint);
-        if choice.before.is_some_and(|before| checkpoint.taken_at >= before) {
-            continue;
-        }
+        let is_too_late = choice.before.is_some_and(|before| checkpoint.taken_at >= before);
         let topics = BTreeMap::from_iter(checkpoint.topics.iter().map(|topic| (topic.id, topic)));
         let mut open = Vec::new();
         let mut is_newest_of_a_source = false;
         for search in &mut searches {
             let Some(topic) = topics.get(&search.topic_id()) else { continue };
+            if is_too_late {
+                search.add_later(&topic.groups);
+                continue;
+            }
             is_newest_of_a_source |= !search.has_checkpoint();
             if checkpoint.has_stale_descriptions && !search.has_checkpoint() {
                 search.ignore_description();
@@ -155,7 +157,26 @@ pub async fn plan(
         }
         plan.topics.push(search.finish(&initial));
     }
+    share_earlier_filters(&mut plan.topics);
     Ok(plan)
+}
+
+/// A group has one filter for all its topics. If it goes back to an earlier one in any topic, it does so in all.
+fn share_earlier_filters(topics: &mut [TopicOffsets]) {
+    let mut going_back = Vec::from_iter(topics.iter().flat_map(|topic| &topic.groups));
+    going_back.retain(|(_, group)| group.later_filter.is_some());
+    // The last one counts. That is a topic in which the group repeats records from a checkpoint on, if there is one.
+    going_back.sort_by_key(|(_, group)| (group.repeated > 0, group.saved_at.is_some()));
+    let mut filters = BTreeMap::new();
+    for (id, group) in going_back {
+        filters.insert(id.clone(), (group.filter().to_owned(), group.later_filter.clone()));
+    }
+    for (id, group) in topics.iter_mut().flat_map(|topic| &mut topic.groups) {
+        if let Some((filter, later)) = filters.get(id) {
+            group.set_filter(filter);
+            group.later_filter.clone_from(later);
+        }
+    }
 }
 
 /// The checkpoints that thinning keeps, the newest first. A store that refuses deletions has many more.

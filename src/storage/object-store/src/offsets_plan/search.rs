@@ -24,6 +24,8 @@ pub(super) struct Search<'a> {
     has_all_covered: bool,
     /// The filter of each group in its earliest checkpoint so far.
     first_filters: BTreeMap<String, String>,
+    /// The last filter of each group in the checkpoints after [`Choice::before`].
+    later_filters: BTreeMap<String, String>,
 }
 
 impl<'a> Search<'a> {
@@ -38,6 +40,7 @@ impl<'a> Search<'a> {
             covered: BTreeMap::new(),
             has_all_covered: false,
             first_filters: BTreeMap::new(),
+            later_filters: BTreeMap::new(),
         }
     }
 
@@ -70,11 +73,28 @@ impl<'a> Search<'a> {
         self.newest.clear();
     }
 
-    /// Adds the groups of any checkpoint.
+    /// Adds the filters of a checkpoint after [`Choice::before`].
+    pub fn add_later(&mut self, groups: &SavedGroups) {
+        self.note_first_filters(groups);
+        for (group, offsets) in groups {
+            if let Some(filter) = filter_of(offsets) {
+                self.later_filters.entry(group.clone()).or_insert_with(|| filter.to_owned());
+            }
+        }
+    }
+
+    /// Adds the groups of any other checkpoint.
     pub fn add_newest(&mut self, groups: &SavedGroups, is_partial: bool) {
+        // The search for another topic can go back further, to a deleted group with the same id.
+        if !self.is_done() {
+            self.note_first_filters(groups);
+        }
         self.has_checkpoint = true;
         self.add_missing_groups(groups);
         self.has_all_newest |= !is_partial;
+    }
+
+    fn note_first_filters(&mut self, groups: &SavedGroups) {
         for (group, offsets) in groups {
             if let Some(filter) = filter_of(offsets) {
                 self.first_filters.insert(group.clone(), filter.to_owned());
@@ -121,13 +141,28 @@ impl<'a> Search<'a> {
             };
             let mut planned = plan_group(safe, newest, self.source.manifests);
             planned.saved_at = covered.map(|(_, taken_at)| *taken_at);
-            let described = self.source.saved.groups.get(group).and_then(|offsets| filter_of(offsets));
-            let first = self.first_filters.get(group).map(String::as_str);
-            let earlier = filter_of(safe).or(first);
-            plan_filter(&mut planned, earlier, filter_of(newest).or(described).unwrap_or_default());
+            self.plan_filter(&mut planned, group, safe, newest);
             groups.insert(group.clone(), planned);
         }
         TopicOffsets { is_unchecked: is_unchecked && !groups.is_empty(), groups }
+    }
+
+    /// A group that reads records again gets the filter with which it has read them. Another one would skip some.
+    fn plan_filter(
+        &self,
+        planned: &mut PlannedGroup,
+        group: &str,
+        safe: &[SavedOffset],
+        newest: &[SavedOffset],
+    ) {
+        let described = self.source.saved.groups.get(group).and_then(|offsets| filter_of(offsets));
+        let chosen = filter_of(newest).or(described).unwrap_or_default();
+        let first = self.first_filters.get(group).map(String::as_str);
+        let reads_again = planned.repeated > 0 || newest.is_empty();
+        let filter = if reads_again { filter_of(safe).or(first).unwrap_or(chosen) } else { chosen };
+        planned.set_filter(filter);
+        let last = self.later_filters.get(group).map_or(chosen, String::as_str);
+        planned.later_filter = (last != filter).then(|| last.to_owned());
     }
 }
 
@@ -149,17 +184,6 @@ fn plan_group(safe: &[SavedOffset], newest: &[SavedOffset], manifests: &[Manifes
         planned.repeated = planned.repeated.saturating_add(reached.abs_diff(offset));
     }
     planned
-}
-
-/// A group that reads records again gets the filter with which it has read them. Another one would skip some.
-fn plan_filter(planned: &mut PlannedGroup, earlier: Option<&str>, newest: &str) {
-    match earlier {
-        Some(earlier) if planned.repeated > 0 && earlier != newest => {
-            planned.set_filter(earlier);
-            planned.later_filter = Some(newest.to_owned());
-        }
-        _ => planned.set_filter(newest),
-    }
 }
 
 fn by_partition(offsets: &[SavedOffset]) -> BTreeMap<i32, &SavedOffset> {

@@ -271,8 +271,25 @@ async fn a_group_that_begins_again_gets_its_first_filter() {
         checkpoint.topics[0].groups.get_mut("g").unwrap()[0].filter = filter.to_owned();
         bucket.save(checkpoint, false).await;
     }
-    let plan = bucket.plan(Choice::default()).await;
-    let group = &plan.topics[0].groups["g"];
-    assert_eq!(group.offsets[0].offset, 0);
-    assert_eq!((group.filter(), group.later_filter.as_deref()), ("early", Some("late")));
+    bucket.saved.groups = groups(&[("g", 20)]);
+    bucket.saved.groups.get_mut("g").unwrap()[0].filter = "late".to_owned();
+    for before in [None, Some(Timestamp(1))] {
+        let plan = bucket.plan(Choice { before, is_newest: false }).await;
+        let group = &plan.topics[0].groups["g"];
+        assert_eq!(group.offsets[0].offset, 0);
+        assert_eq!((group.filter(), group.later_filter.as_deref()), ("early", Some("late")));
+    }
+}
+
+#[test]
+fn a_filter_that_goes_back_in_one_topic_does_so_in_all() {
+    let topic = |filter: &str, later: Option<&str>| {
+        let offsets = vec![SavedOffset { filter: filter.to_owned(), ..SavedOffset::default() }];
+        let group =
+            PlannedGroup { offsets, later_filter: later.map(str::to_owned), ..PlannedGroup::default() };
+        TopicOffsets { groups: [("g".to_owned(), group)].into(), is_unchecked: false }
+    };
+    let mut topics = [topic("late", None), topic("early", Some("late"))];
+    share_earlier_filters(&mut topics);
+    assert!(topics.iter().all(|topic| topic.groups["g"].filter() == "early"));
 }
