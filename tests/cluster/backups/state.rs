@@ -308,13 +308,21 @@ fn a_queue_repeats_the_jobs_whose_output_tiered_storage_may_lack() {
     old.write("t -H kind=job", "first\nsecond\n");
     old.write("t", "note\n");
     assert_eq!(work(&old, "t", 1), "first\n");
+    old.ok("group reset-offsets reused --topic t --to-offset 1 --execute");
     await_saved(&old, &store, "100", |index| !index.contains(r#""is_uploaded":false"#));
+    let earlier = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
     old.ok("topic alter failed -c remote.max.lag.ms=1h");
     old.write("failed", "the output of the second job\n");
     assert_eq!(work(&old, "t", 1), "second\n");
     old.ok("acl add analyst read group:q --deny");
     old.ok("queue configure young --topic t --filter value=note");
     assert_eq!(old.ok("queue work young t -n 1"), "note\n");
+    old.ok("queue configure changed --topic t --filter value=first");
+    assert_eq!(old.ok("queue work changed t -n 1"), "first\n");
+    old.ok("group delete reused");
+    for queue in ["q", "changed", "reused"] {
+        old.ok(&format!("queue configure {queue} --topic t --filter value=later"));
+    }
     // The export of the first state with a new topic may have begun earlier, but not that of the next one.
     for topic in ["new", "newer"] {
         old.ok(&format!("topic create {topic} --partitions 1 -c remote.storage.enable=true"));
@@ -323,7 +331,15 @@ fn a_queue_repeats_the_jobs_whose_output_tiered_storage_may_lack() {
     drop(old);
 
     let dev = start_tiered(&store);
-    dev.ok("cluster store restore --all");
+    dev.command("cluster store restore --all --dry-run").run().refused(&["earlier filter: changed;"]);
+    let restore = "cluster store restore --all --allow-missing";
+    let planned = dev.ok(&format!("{restore} --dry-run --offsets-before {earlier}"));
+    assert!(planned.contains("the queue reused, because"), "{planned}");
+    let warnings = dev.command(restore).run().ok().stderr;
+    assert!(warnings.contains("the queue q goes back"), "{warnings}");
+    dev.ok("queue configure changed --filter value=first");
+    dev.ok("queue resume changed");
+    assert_eq!(dev.ok("queue work changed t --until-end"), "first\n");
     assert_eq!(dev.ok("queue work q t --until-end"), "second\n");
     assert_eq!(dev.ok("queue work young t --until-end"), "note\n");
     assert!(dev.ok("acl list").contains("deny user:analyst"));

@@ -260,6 +260,7 @@ fn dropped_offsets_filters_queues_and_schemas_return_by_themselves() {
     let id = register(cluster.cli(&[]), "s", &numbered(1));
     cluster.ok("group reset-offsets filtered --topic t --to-offset 60 --execute");
     cluster.ok("group configure filtered --filter value=70");
+    cluster.ok("group configure unstarted --filter value=80");
     cluster.ok("queue configure q --topic t --filter value:009");
     let next_job = |cluster: &Cluster| cluster.ok("queue work q t -n 1").trim().parse::<i64>().unwrap();
     assert_eq!(next_job(&cluster), 9);
@@ -287,6 +288,7 @@ fn dropped_offsets_filters_queues_and_schemas_return_by_themselves() {
     cluster.coordinator(1).start();
     assert_reads(&mut join(&cluster), 60..102);
     assert_eq!(cluster.json("group configure filtered")["filter"], "value=70");
+    assert_eq!(cluster.json("group configure unstarted")["filter"], "value=80");
     assert_eq!(next_job(&cluster), 90);
     eventually("the schema is back", || {
         (cluster.cli(&["schema", "show", "s"]).run().code == 0).then_some(())

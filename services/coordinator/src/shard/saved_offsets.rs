@@ -30,6 +30,7 @@ impl Shard {
             Ok(group) => group,
             Err(refusal) => return out.replies.push((call, Err(refusal))),
         };
+        let has_only_filter = request.offsets.is_empty();
         let mut changes = Vec::new();
         let mut results = Vec::new();
         let mut new = BTreeSet::new();
@@ -66,7 +67,8 @@ impl Shard {
             self.remove_members(&group, &members, topics, now, out);
         }
         if let Some(filter) = request.filter
-            && self.takes_saved_filter(&group, &changes, topics)
+            && (self.takes_saved_filter(&group, &changes, topics)
+                || (has_only_filter && self.may_have_lost(&group, topics)))
         {
             self.restore_filter(&group, filter, topics, now, out);
         }
@@ -91,6 +93,15 @@ impl Shard {
             |name: &TopicName| topics.topic(name).is_some() && !self.awaits_saved_state(name, topics);
         !group.offsets.keys().any(|(name, _)| is_in_use(name))
             && !self.subscribed_topics(id, topics).iter().any(is_in_use)
+    }
+
+    /// Whether a group has neither a filter nor offsets, and this shard waits for the state that it has lost.
+    fn may_have_lost(&self, id: &GroupId, topics: &dyn ImageTopics) -> bool {
+        let group = self.group(id);
+        let image = topics.image();
+        group.filter.is_empty()
+            && group.offsets.is_empty()
+            && image.topics().any(|topic| image.offsets_wait(topic, self.at) == Some(OffsetsWait::LostShard))
     }
 
     fn restore_filter(

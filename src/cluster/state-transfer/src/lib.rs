@@ -6,8 +6,8 @@
 //! ```
 //! A backup supplies the [`Cut`], and calls [`States::transfer`] when the topics have all their records. Tiered storage
 //! exports from a [`LiveCut`], and stores the parts until a restore imports them. A mirror gives its source's parts
-//! to a [`Replacement`]. None of them knows what the parts mean, except for the offsets in a [`SavedGroup`]. Stored
-//! parts must stay readable.
+//! to a [`Replacement`]. None of them knows what the parts mean, except for a [`SavedGroup`] and a
+//! [`QueueOutline`]. Stored parts must stay readable.
 #![forbid(unsafe_code)]
 
 mod access;
@@ -134,8 +134,8 @@ pub struct Import<'a> {
     /// Whether the output of the work that the parts count as done may be missing. Then only settings and start
     /// positions are imported, and only for readers that have no state yet.
     pub is_ahead: bool,
-    /// `None`: all queues return.
-    pub queues: Option<&'a dyn ChosenQueues>,
+    /// `None`: all queues return, and no group that has only a filter.
+    pub readers: Option<&'a dyn ChosenReaders>,
     /// Whether the restore of the topics has ended. Then only groups that have not read them get their offsets.
     pub is_in_use: bool,
     /// `None`: the import has a broker's permissions.
@@ -150,17 +150,37 @@ impl<'a> Import<'a> {
             mode,
             is_whole: false,
             is_ahead: false,
-            queues: None,
+            readers: None,
             is_in_use: false,
             requester: None,
         }
     }
 }
 
-/// The queues of a restore that leaves some out.
-pub trait ChosenQueues: Sync {
+/// The readers of a restore that leaves some out.
+pub trait ChosenReaders: Sync {
     /// Whether a queue returns. An error refuses the restore.
-    fn has_queue(&self, id: &str) -> Result<bool, ApiError>;
+    fn has_queue(&self, queue: &QueueOutline) -> Result<bool, ApiError>;
+
+    /// Whether a group that has only a filter returns.
+    fn has_unstarted_group(&self, _id: &str) -> bool {
+        false
+    }
+}
+
+/// The facts about a queue that one of its parts has, in the topics of an import.
+#[derive(Debug)]
+pub struct QueueOutline {
+    /// The queue's id.
+    pub id: String,
+    /// Its filter, which can be empty.
+    pub filter: String,
+    /// Whether it has begun to read.
+    pub has_begun: bool,
+    /// Whether it has delivered jobs with another filter since its start or its last reset.
+    pub has_changed_filter: bool,
+    /// See [`Import::is_ahead`].
+    pub is_ahead: bool,
 }
 
 /// Tells to which topic a record of an internal topic belongs.

@@ -48,7 +48,7 @@ impl Backups {
         self.state.count_read(offsets.read_bytes);
         // A shard that has just failed would only delay the checkpoint.
         let exported = if round.may_add_checkpoint() && offsets.failed_shards.is_empty() {
-            self.state.export(tiering, tier, &round.image).await
+            self.state.export(tiering, tier, &round.image, &offsets.unstarted).await
         } else {
             Ok(None)
         };

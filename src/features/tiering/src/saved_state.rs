@@ -2,12 +2,14 @@
 //! import them.
 
 use crate::{Tiering, api_error};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_cluster_logs::local::partitions::BrokerTier;
 use thalweg_object_store::offsets_plan::ChosenStates;
 use thalweg_object_store::state::SavedState;
 use thalweg_proto::ApiError;
-use thalweg_state_transfer::{ChosenQueues, Import, Mode, StateKind, TopicCopy};
+use thalweg_state_transfer::{ChosenReaders, Import, Mode, QueueOutline, StateKind, TopicCopy};
 use thalweg_types::ErrorCode;
 
 /// The errors of a reader whose id is taken, or whose shard is full.
@@ -15,6 +17,7 @@ const CONFLICTS: [ErrorCode; 3] =
     [ErrorCode::WrongGroupKind, ErrorCode::PolicyViolation, ErrorCode::Throttled];
 
 /// A topic that gets saved state.
+#[derive(Clone)]
 pub(crate) struct StateTarget<'a> {
     /// The cluster that has saved it.
     pub owner: &'a str,
@@ -27,7 +30,7 @@ pub(crate) struct StateImport<'a> {
     pub tiering: &'a Tiering,
     pub tier: &'a BrokerTier,
     pub targets: Vec<StateTarget<'a>>,
-    pub queues: &'a dyn ChosenQueues,
+    pub readers: &'a dyn ChosenReaders,
     pub mode: Mode,
     /// See [`Import::is_whole`].
     pub is_whole: bool,
@@ -37,9 +40,81 @@ pub(crate) struct StateImport<'a> {
     pub skips_conflicts: bool,
 }
 
+/// The filters that a queue has in the chosen states.
+#[derive(Default)]
+pub(crate) struct PlannedQueue {
+    /// Its filter in the state from which it resumes. `None`: it begins again.
+    resumed_filter: Option<String>,
+    /// Its filter in the newest state, unless it was deleted.
+    last_filter: Option<String>,
+    /// Whether it has delivered jobs with another filter than the last one.
+    has_changed_filter: bool,
+}
+
+impl PlannedQueue {
+    /// Whether it begins again, and its last filter can skip jobs that it has run before.
+    pub fn lacks_earlier_filter(&self) -> bool {
+        self.resumed_filter.is_none() && self.has_changed_filter
+    }
+
+    /// Says so if an operator must decide about its filter.
+    pub fn warning(&self, id: &str) -> Option<String> {
+        let last = self.last_filter.as_ref()?;
+        if self.lacks_earlier_filter() {
+            return Some(format!(
+                "the queue {id} begins again with {}, but has run its first jobs with another one, so it is paused; \
+                 choose its filter with `thalweg queue configure`, and run `thalweg queue resume`",
+                shown_filter(last)
+            ));
+        }
+        let resumed = self.resumed_filter.as_ref().filter(|resumed| *resumed != last)?;
+        Some(format!(
+            "the queue {id} goes back to {}, so that it runs the same jobs again; it had {} later, which you can set \
+             with `thalweg queue configure`",
+            shown_filter(resumed),
+            shown_filter(last)
+        ))
+    }
+}
+
+/// Notes the queues that `readers` chooses, and lets none of them be imported.
+struct QueuePlanner<'a> {
+    readers: &'a dyn ChosenReaders,
+    queues: Mutex<BTreeMap<String, PlannedQueue>>,
+}
+
+impl ChosenReaders for QueuePlanner<'_> {
+    fn has_queue(&self, queue: &QueueOutline) -> Result<bool, ApiError> {
+        if self.readers.has_queue(queue)? {
+            let mut queues = self.queues.lock();
+            let planned = queues.entry(queue.id.clone()).or_default();
+            if queue.is_ahead {
+                planned.last_filter = Some(queue.filter.clone());
+                planned.has_changed_filter |= queue.has_changed_filter;
+            } else if queue.has_begun {
+                planned.resumed_filter = Some(queue.filter.clone());
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// A filter in a message.
+pub(crate) fn shown_filter(filter: &str) -> String {
+    if filter.is_empty() { "no filter".to_owned() } else { format!("the filter {filter:?}") }
+}
+
 type Choice = fn(&ChosenStates) -> Option<&Arc<SavedState>>;
 
 impl StateImport<'_> {
+    /// The queues that [`run`](Self::run) imports, by their ids. Changes nothing.
+    pub async fn plan_queues(&self) -> Result<BTreeMap<String, PlannedQueue>, ApiError> {
+        let planner = QueuePlanner { readers: self.readers, queues: Mutex::default() };
+        let import = StateImport { targets: self.targets.clone(), readers: &planner, ..*self };
+        import.run(StateKind::Queues).await?;
+        Ok(std::mem::take(&mut *planner.queues.lock()))
+    }
+
     /// Imports one kind of state.
     pub async fn run(&self, kind: StateKind) -> Result<(), ApiError> {
         match kind {
@@ -70,7 +145,7 @@ impl StateImport<'_> {
             let import = Import {
                 is_whole: self.is_whole,
                 is_ahead,
-                queues: Some(self.queues),
+                readers: Some(self.readers),
                 ..Import::of(&topics, self.mode)
             };
             self.import_state(owner, state, kind, import).await?;
@@ -96,7 +171,7 @@ impl StateImport<'_> {
             for part in parts {
                 match self.tiering.states.of(kind).import(part, import).await {
                     Err(error) if self.skips_conflicts && CONFLICTS.contains(&error.code) => {
-                        tracing::error!(%error, "a queue does not get its saved state");
+                        tracing::error!(%error, "a group or queue does not get its saved state");
                     }
                     imported => imported?,
                 }

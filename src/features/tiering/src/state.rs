@@ -14,7 +14,7 @@ use thalweg_object_store::TierError;
 use thalweg_object_store::checkpoint::{Checkpoint, CheckpointId, PartitionEnd, Series};
 use thalweg_object_store::state::{PartsObject, SavedState, StateFolder};
 use thalweg_proto::ApiError;
-use thalweg_state_transfer::{LiveCut, Parts, StateKind, TopicCopy};
+use thalweg_state_transfer::{LiveCut, Parts, SavedGroup, StateKind, TopicCopy, encode_part};
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
 use thalweg_types::{Offset, TopicId};
 
@@ -22,6 +22,8 @@ pub(crate) const DELETING: Work =
     Work { name: "old states", consequence: "old copies of queues and delayed records are not deleted" };
 /// The size at which an object with parts is full.
 const OBJECT_BYTES: usize = 8 << 20;
+/// The most groups in an object.
+const GROUPS_PER_OBJECT: usize = 1_000;
 /// Exports should read only this much of the internal topics on average. Larger states are saved less often.
 const READ_BYTES_PER_SECOND: usize = 8 << 20;
 /// The most rounds that are left out for that.
@@ -65,11 +67,13 @@ impl Exported {
 
 impl StateSaver {
     /// Exports the state of all tiered topics, and stores its parts. `None` if the cluster has no groups yet.
+    /// `unstarted` has the groups with only a filter.
     pub async fn export(
         &mut self,
         tiering: &Tiering,
         tier: &BrokerTier,
         image: &Arc<MetadataImage>,
+        unstarted: &BTreeMap<String, SavedGroup>,
     ) -> Result<Option<Exported>, ApiError> {
         let Some(offsets_topic) = image.topic(OFFSETS_TOPIC) else { return Ok(None) };
         // The states from before a loss may be the only copy of some queues. In another series, they are not deleted.
@@ -94,7 +98,7 @@ impl StateSaver {
             Exported { id, folder, topics: ids, objects: Vec::new(), by_hash: BTreeMap::new() };
 
         let cut = LiveCut::new(&*tiering.logs, Arc::clone(image));
-        let stored = self.store_parts(tiering, tier, &cut, &topics, &mut exported).await;
+        let stored = self.store_parts(tiering, tier, &cut, &topics, unstarted, &mut exported).await;
         self.count_read(cut.read_bytes());
         if stored.is_err() {
             exported.discard(tier).await;
@@ -108,9 +112,9 @@ impl StateSaver {
         tier: &BrokerTier,
         cut: &LiveCut<'_>,
         topics: &[TopicCopy],
+        unstarted: &BTreeMap<String, SavedGroup>,
         exported: &mut Exported,
     ) -> Result<(), ApiError> {
-        // The checkpoints have the groups.
         let is_due = |kind: &StateKind| *kind != StateKind::Groups && !kind.is_saved_before_uploads();
         for kind in StateKind::ALL.into_iter().filter(is_due) {
             let (parts, mut receiver) = Parts::channel();
@@ -128,6 +132,11 @@ impl StateSaver {
                 self.add_object(tier, exported, kind, next).await
             };
             try_join(store, tiering.states.of(kind).export(cut, topics, parts)).await?;
+        }
+        // The checkpoints have the other groups.
+        let unstarted = Vec::from_iter(unstarted.values());
+        for some in unstarted.chunks(GROUPS_PER_OBJECT) {
+            self.add_object(tier, exported, StateKind::Groups, vec![encode_part(&some)]).await?;
         }
         Ok(())
     }

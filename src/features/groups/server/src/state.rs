@@ -93,17 +93,27 @@ async fn import_group(groups: &Groups, saved: &SavedGroup, import: Import<'_>) -
         })
     };
     let offsets = Vec::from_iter(saved.offsets.iter().filter_map(to_commit));
-    if offsets.is_empty() {
+    let has_filter_to_import = saved.offsets.is_empty()
+        && import.readers.is_some_and(|readers| readers.has_unstarted_group(&saved.id));
+    if offsets.is_empty() && !has_filter_to_import {
         return Ok(());
     }
     let committed = match import.mode {
         // The coordinator still checks that the id is free, or that of a group.
-        Mode::Check => restore(groups, saved, &[]).await.map(drop),
+        Mode::Check => {
+            let request = commit_request(&saved.id, &[]);
+            call::restore(groups, &caller(), request, None, MirroredOffsets::Unspecified).await.map(drop)
+        }
+        Mode::Apply if offsets.is_empty() => restore(groups, saved, &[]).await.map(drop),
         Mode::Apply if import.is_in_use => commit_if_unread(groups, saved, &offsets).await,
         Mode::Apply => restore_all(groups, saved, &offsets).await,
     };
     committed.map_err(|error| {
-        let message = format!("the group {} cannot get its offsets: {}", saved.id, error.message);
+        let cause = match error.code {
+            ErrorCode::WrongGroupKind => "its id is a queue here; delete that queue",
+            _ => error.message.as_str(),
+        };
+        let message = format!("the group {} cannot get its offsets: {cause}", saved.id);
         ApiError::new(error.code, message).with_field("without_groups")
     })
 }

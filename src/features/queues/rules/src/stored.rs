@@ -129,6 +129,13 @@ pub struct Cursor {
     pub mirrored: Option<MirroredCursor>,
 }
 
+impl Cursor {
+    /// Whether the present pass has delivered jobs with an earlier filter. That filter is not stored.
+    pub fn has_changed_filter(&self) -> bool {
+        self.filter.start > self.pass.start
+    }
+}
+
 /// Tells the work at a mirror's source from that in this cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MirroredCursor {

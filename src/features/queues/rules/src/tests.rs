@@ -11,6 +11,7 @@ mod random;
 mod retries;
 mod selection;
 mod totals;
+mod transfer;
 
 use super::*;
 use std::collections::{BTreeMap, BTreeSet};

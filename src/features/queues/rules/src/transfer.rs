@@ -8,7 +8,7 @@ use super::state::{Queue, Time, reads_own_dead_letters};
 use super::stored::{Cursor, Page, QueueChange, QueueValue, TopicOrigin};
 use std::collections::{BTreeMap, BTreeSet};
 use thalweg_types::queue::MAX_TOPICS;
-use thalweg_types::queue::settings::{PAUSED, Settings, Start};
+use thalweg_types::queue::settings::{FILTER, PAUSED, Settings, Start};
 use thalweg_types::{ErrorCode, PartitionId, Refusal, TopicId, TopicIdPartition, TopicName};
 
 /// The most changes in a part, besides those that each part repeats.
@@ -73,6 +73,20 @@ impl SavedQueue {
     /// Whether the queue has only settings, because no worker has named a topic yet.
     pub fn has_no_topic(&self) -> bool {
         self.value.as_ref().is_some_and(|value| value.topics.is_empty()) && self.cursors.is_empty()
+    }
+
+    /// The queue's filter, if it has one.
+    pub fn filter(&self) -> Option<&str> {
+        self.value.as_ref()?.overrides.get(FILTER).map(String::as_str)
+    }
+
+    /// The queue's cursors in these topics.
+    pub fn cursors_in(&self, topics: &BTreeMap<TopicId, &TopicName>) -> Vec<Cursor> {
+        self.cursors
+            .iter()
+            .filter(|(at, _)| topics.contains_key(&at.topic))
+            .map(|(_, cursor)| *cursor)
+            .collect()
     }
 
     /// The state in these topics, as parts that can be imported one by one. Empty if the queue reads only other topics.
@@ -160,6 +174,12 @@ impl QueueImport {
         self.topics.values().filter(move |topic| topic.keeps_name() && has_read(&topic.name))
     }
 
+    /// Whether the queue begins again with a filter that can skip jobs which it has run before.
+    fn lacks_earlier_filter(&self) -> bool {
+        let mut cursors = self.saved.cursors.iter().filter(|(at, _)| self.topics.contains_key(&at.topic));
+        self.is_ahead && cursors.any(|(_, cursor)| cursor.has_changed_filter())
+    }
+
     /// The offset below which the saved state of a partition holds.
     pub(super) fn end_of(&self, source: TopicIdPartition) -> Option<i64> {
         let end = self.topics.get(&source.topic)?.end_of(source)?;
@@ -179,6 +199,7 @@ impl QueueImport {
             if cursor.next > end {
                 cursor =
                     Cursor { next: end, epoch: None, delivered_end: cursor.delivered_end.min(end), ..cursor };
+                cursor.filter.start = cursor.filter.start.min(end);
             }
             Some((TopicIdPartition { topic: topic.id, ..*source }, *source, cursor))
         })
@@ -203,7 +224,8 @@ impl Queue {
     /// The value that the queue has after an import. `is_new`: the import creates the queue. `room` is the number of
     /// partitions that it may add.
     ///
-    /// A queue that serves other topics keeps its settings. Otherwise it gets the saved ones, and a pause stays.
+    /// A queue that serves other topics keeps its settings. Otherwise it gets the saved ones, and a pause stays. If it
+    /// begins again without the filter of its first jobs, it is paused, so that an operator can choose the filter.
     ///
     /// Errors: `POLICY_VIOLATION`.
     pub fn imported_value(
@@ -212,8 +234,9 @@ impl Queue {
         is_new: bool,
         room: usize,
     ) -> Result<QueueValue, Refusal> {
-        let mut value = self.value_with(import, is_new || self.takes_saved_settings(import), room)?;
-        if self.settings.is_paused {
+        let takes_settings = is_new || self.takes_saved_settings(import);
+        let mut value = self.value_with(import, takes_settings, room)?;
+        if self.settings.is_paused || (takes_settings && import.lacks_earlier_filter()) {
             value.overrides.insert(PAUSED.to_owned(), true.to_string());
         }
         Ok(value)
@@ -269,11 +292,15 @@ impl Queue {
 
     fn takes_saved_settings(&self, import: &QueueImport) -> bool {
         let Some(topic) = import.read_topics().next() else { return false };
+        // The jobs that run again need the filter that belongs to the earlier state.
+        if import.is_ahead && import.topics.values().any(|topic| self.has_state_of(topic.id)) {
+            return false;
+        }
         if topic.is_itself() {
             // The workers of a lost queue create it again without settings.
             return self.value.overrides.is_empty();
         }
-        self.served_topics().next().is_none() && !(import.is_ahead && self.has_state_of(topic.id))
+        self.served_topics().next().is_none()
     }
 
     /// Applies an import with the result of [`imported_value`](Self::imported_value). It can be repeated, and leaves

@@ -9,14 +9,14 @@ use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::queue_call::Step;
 use thalweg_proto::internal::v1::{ImportQueue, ImportedTopic, SavedQueueRecord};
 use thalweg_proto::v1::GroupKind;
-use thalweg_queue_rules::{QueueChange, QueueRecord, SavedQueue};
+use thalweg_queue_rules::{Cursor, QueueChange, QueueRecord, SavedQueue};
 use thalweg_state_transfer::{
-    Cut, Import, Mirrored, Mode, Parts, Replacement, TopicCopy, TopicOfRecord, TopicState, caller,
-    malformed_part, replay, shards,
+    Cut, Import, Mirrored, Mode, Parts, QueueOutline, Replacement, TopicCopy, TopicOfRecord, TopicState,
+    caller, malformed_part, replay, shards,
 };
 use thalweg_types::group::GroupId;
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
-use thalweg_types::{PartitionId, TopicId, TopicName};
+use thalweg_types::{ErrorCode, PartitionId, TopicId, TopicName};
 use tonic_prost::prost::Message;
 
 /// A part is an [`ImportQueue`] that has only records, all of one queue.
@@ -51,8 +51,9 @@ impl TopicState for Queues {
             if saved.has_no_topic() && !import.is_whole {
                 return Ok(());
             }
+            let outline = outline_of(&id, &saved, import);
             let parts = saved.into_parts(&source_names(import.topics));
-            if parts.is_empty() || !import.queues.map_or(Ok(true), |queues| queues.has_queue(id.as_str()))? {
+            if parts.is_empty() || !import.readers.map_or(Ok(true), |readers| readers.has_queue(&outline))? {
                 return Ok(());
             }
             for part in parts {
@@ -65,7 +66,11 @@ impl TopicState for Queues {
                     ..ImportQueue::default()
                 };
                 self.ask(&caller(), id.as_str(), Step::Import(request)).await.map_err(|error| {
-                    let message = format!("the queue {id} cannot get its state: {}", error.message);
+                    let cause = match error.code {
+                        ErrorCode::WrongGroupKind => "its id is a consumer group here; delete that group",
+                        _ => error.message.as_str(),
+                    };
+                    let message = format!("the queue {id} cannot get its state: {cause}");
                     ApiError::new(error.code, message).with_field("without_groups")
                 })?;
             }
@@ -122,6 +127,17 @@ pub(crate) async fn load(
     };
     replay(cut, OFFSETS_TOPIC, shard, apply).await?;
     Ok(queues)
+}
+
+fn outline_of(id: &GroupId, saved: &SavedQueue, import: Import<'_>) -> QueueOutline {
+    let cursors = saved.cursors_in(&source_names(import.topics));
+    QueueOutline {
+        id: id.to_string(),
+        filter: saved.filter().unwrap_or_default().to_owned(),
+        has_begun: !cursors.is_empty(),
+        has_changed_filter: cursors.iter().any(Cursor::has_changed_filter),
+        is_ahead: import.is_ahead,
+    }
 }
 
 fn source_names(topics: &[TopicCopy]) -> BTreeMap<TopicId, &TopicName> {

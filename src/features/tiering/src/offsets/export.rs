@@ -19,6 +19,8 @@ pub(crate) struct LiveOffsets {
     pub topics: BTreeMap<TopicId, SavedGroups>,
     /// The filters of those groups, which can be empty, and of the groups that have nothing else.
     pub filters: BTreeMap<String, String>,
+    /// The groups that have only a filter, by their ids.
+    pub unstarted: BTreeMap<String, SavedGroup>,
     /// The partitions of `__consumer_offsets` whose groups are missing, with the causes.
     pub failed_shards: BTreeMap<PartitionId, ApiError>,
     /// How much of `__consumer_offsets` was read.
@@ -62,6 +64,10 @@ impl LiveOffsets {
 
     fn add(&mut self, group: SavedGroup, image: &MetadataImage) {
         self.filters.insert(group.id.clone(), group.filter.clone());
+        if group.offsets.is_empty() {
+            self.unstarted.insert(group.id.clone(), group);
+            return;
+        }
         for one in group.offsets {
             let topic = image.topic_by_id(one.topic);
             let Some(state) = topic.and_then(|topic| topic.partition(one.partition)) else { continue };

@@ -18,7 +18,7 @@ use thalweg_object_store::offsets_plan::choose_states;
 use thalweg_object_store::topics::SavedTopic;
 use thalweg_object_store::{Folder, Manifest};
 use thalweg_proto::ApiError;
-use thalweg_state_transfer::{ChosenQueues, Import, Mode, StateKind, TopicCopy};
+use thalweg_state_transfer::{ChosenReaders, Import, Mode, QueueOutline, StateKind, TopicCopy};
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
 use thalweg_types::shard::shard_of;
 use thalweg_types::tier::TierState;
@@ -114,7 +114,7 @@ async fn recover_topics(
     result
 }
 
-/// Imports the queues of the shards that have lost records.
+/// Imports the queues, and the groups that have only a filter, into the shards that have lost records.
 async fn import_lost(
     tiering: &Tiering,
     tier: &BrokerTier,
@@ -134,12 +134,18 @@ async fn import_lost(
         tiering,
         tier,
         targets: targets.collect(),
-        queues: &LostQueues { image, topics: stored },
+        readers: &LostReaders { image, topics: stored },
         mode: Mode::Apply,
         is_whole: true,
         takes_newest: false,
         skips_conflicts: true,
     };
+    import.run(StateKind::Groups).await?;
+    for (id, queue) in import.plan_queues().await? {
+        if let Some(warning) = queue.warning(&id) {
+            tracing::warn!("unless it has kept its state, {warning}");
+        }
+    }
     import.run(StateKind::Queues).await?;
     tracing::warn!(
         topics = stored.len(),
@@ -154,14 +160,24 @@ fn waits(image: &MetadataImage, topic: &TopicImage, id: &str) -> bool {
     image.offsets_wait(topic, shard_of(id, shards)).is_some()
 }
 
-struct LostQueues<'a> {
+struct LostReaders<'a> {
     image: &'a MetadataImage,
     topics: &'a [StoredTopic],
 }
 
-impl ChosenQueues for LostQueues<'_> {
-    fn has_queue(&self, id: &str) -> Result<bool, ApiError> {
-        Ok(self.topics.iter().any(|stored| waits(self.image, &stored.topic, id)))
+impl LostReaders<'_> {
+    fn contains(&self, id: &str) -> bool {
+        self.topics.iter().any(|stored| waits(self.image, &stored.topic, id))
+    }
+}
+
+impl ChosenReaders for LostReaders<'_> {
+    fn has_queue(&self, queue: &QueueOutline) -> Result<bool, ApiError> {
+        Ok(self.contains(&queue.id))
+    }
+
+    fn has_unstarted_group(&self, id: &str) -> bool {
+        self.contains(id)
     }
 }
 

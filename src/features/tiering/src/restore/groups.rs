@@ -3,6 +3,7 @@
 use super::Restore;
 use super::topic::{Stage, TopicPlan};
 use crate::offsets::{self, LiveOffsets};
+use crate::saved_state::shown_filter;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use thalweg_metadata::{MetadataImage, TopicImage};
@@ -48,7 +49,7 @@ impl Restore<'_> {
 /// A filter of this cluster is newer than a saved one. Names each group that does not get its newest saved filter.
 fn compare_filters(topic: &mut TopicPlan, filters: &BTreeMap<String, String>) {
     for (id, planned) in &mut topic.offsets.groups {
-        let saved = shown(planned.filter());
+        let saved = shown_filter(planned.filter());
         match filters.get(id).filter(|present| *present != planned.filter()) {
             Some(present) if present.is_empty() => {
                 let message = format!(
@@ -59,23 +60,20 @@ fn compare_filters(topic: &mut TopicPlan, filters: &BTreeMap<String, String>) {
             }
             Some(present) => {
                 planned.set_filter(present);
-                topic
-                    .warnings
-                    .push(format!("the group {id} keeps {}; it was saved with {saved}", shown(present)));
+                topic.warnings.push(format!(
+                    "the group {id} keeps {}; it was saved with {saved}",
+                    shown_filter(present)
+                ));
             }
             None => {
                 if let Some(later) = &planned.later_filter {
                     topic.warnings.push(format!(
                         "the group {id} goes back to {saved}, so that it reads the same records again; it had {} \
                          later, which you can set with `thalweg group configure`",
-                        shown(later)
+                        shown_filter(later)
                     ));
                 }
             }
         }
     }
-}
-
-fn shown(filter: &str) -> String {
-    if filter.is_empty() { "no filter".to_owned() } else { format!("the filter {filter:?}") }
 }

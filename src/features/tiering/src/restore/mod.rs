@@ -12,6 +12,7 @@ mod groups;
 mod jobs;
 mod lineage;
 mod plan;
+mod queues;
 mod records;
 mod report;
 mod select;

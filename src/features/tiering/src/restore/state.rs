@@ -1,6 +1,7 @@
 //! Lets the features import the saved state of restored topics.
 
 use super::Restore;
+use super::queues::RestoredQueues;
 use super::topic::{Stage, TopicPlan};
 use crate::saved_state::{StateImport, StateTarget};
 use std::collections::BTreeMap;
@@ -9,10 +10,9 @@ use thalweg_object_store::Manifest;
 use thalweg_object_store::state::PartsObject;
 use thalweg_proto::ApiError;
 use thalweg_state_transfer::{
-    ChosenQueues, Import, Mode, Requester, RestoredSchemas, StateKind, StoredCut, TopicCopy,
+    ChosenReaders, Import, Mode, Requester, RestoredSchemas, StateKind, StoredCut, TopicCopy,
 };
 use thalweg_types::Timestamp;
-use thalweg_types::access::{Operation, Resource};
 
 /// The time limit for checking or restoring the schemas.
 const SCHEMAS_TIME: Duration = Duration::from_secs(120);
@@ -30,21 +30,33 @@ impl Restore<'_> {
     ) -> Result<(), ApiError> {
         // The cluster's other deny rules return with all topics, also if each was restored by its name before.
         let is_for_all = self.request.all && kinds == [StateKind::DenyRules];
-        let is_due = |topic: &&TopicPlan| (is_for_all || topic.stage != Stage::Finished) && !topic.is_own();
-        let import = StateImport {
-            tiering: self.tiering,
-            tier: self.tier,
-            targets: topics.iter().filter(is_due).map(TopicPlan::target).collect(),
-            queues: self,
-            mode,
-            is_whole: self.request.all,
-            takes_newest: self.request.newest_offsets,
-            skips_conflicts: false,
-        };
+        let readers = RestoredQueues { restore: self, topics };
+        let import = self.state_import(topics, is_for_all, &readers, mode);
         for kind in kinds {
             import.run(*kind).await?;
         }
         Ok(())
+    }
+
+    /// `is_for_all`: the topics whose restore is finished get the state too.
+    pub(super) fn state_import<'a>(
+        &'a self,
+        topics: &'a [TopicPlan],
+        is_for_all: bool,
+        readers: &'a dyn ChosenReaders,
+        mode: Mode,
+    ) -> StateImport<'a> {
+        let is_due = |topic: &&TopicPlan| (is_for_all || topic.stage != Stage::Finished) && !topic.is_own();
+        StateImport {
+            tiering: self.tiering,
+            tier: self.tier,
+            targets: topics.iter().filter(is_due).map(TopicPlan::target).collect(),
+            readers,
+            mode,
+            is_whole: self.request.all,
+            takes_newest: self.request.newest_offsets,
+            skips_conflicts: false,
+        }
     }
 
     /// Imports the state that the old clusters have saved before their uploads, which is that of their registries.
@@ -71,19 +83,22 @@ impl Restore<'_> {
         Ok(requester.schemas.into_inner().unwrap_or_default())
     }
 
-    /// Says so if the topic's state does not fit its records, or the offsets of its groups.
+    /// Whether the topic gets queues or delayed records, and these may be older than the newest state.
+    pub(super) fn progress_may_go_back(&self, topic: &TopicPlan) -> bool {
+        if topic.stage == Stage::Finished || topic.is_own() || self.request.newest_offsets {
+            return false;
+        }
+        let has_progress = |object: &PartsObject| PROGRESS.iter().any(|kind| kind.name() == object.kind);
+        topic.states.newest.as_ref().is_some_and(|newest| newest.objects.iter().any(has_progress))
+    }
+
+    /// Says so if the topic's covered state does not fit its records, or the offsets of its groups.
     pub(super) fn warning_of_state(&self, topic: &TopicPlan) -> Option<String> {
         if topic.stage == Stage::Finished || topic.is_own() {
             return None;
         }
         let newest = topic.states.newest.as_ref()?;
-        let has_progress = |object: &PartsObject| PROGRESS.iter().any(|kind| kind.name() == object.kind);
-        let is_older = !self.request.newest_offsets && newest.objects.iter().any(has_progress);
-        let Some(covered) = &topic.states.covered else {
-            let text = "the store lacks records from before each saved state, so its queues run all jobs again, and \
-                delayed records that were delivered, but not uploaded, are lost";
-            return is_older.then(|| text.to_owned());
-        };
+        let covered = topic.states.covered.as_ref()?;
         let seconds_before = |later: Timestamp| later.millis_since(covered.checkpoint.taken_at) / 1_000;
         let groups_at = topic.offsets.groups.values().filter_map(|group| group.saved_at).max();
         if let Some(seconds @ 1..) = groups_at.map(seconds_before) {
@@ -92,7 +107,7 @@ impl Restore<'_> {
                  write their later delayed records again; --offsets-before chooses earlier offsets"
             ));
         }
-        (is_older && covered.objects != newest.objects).then(|| {
+        (self.progress_may_go_back(topic) && covered.objects != newest.objects).then(|| {
             format!(
                 "the store lacks later records, so its queues and delayed records go back by {} s: jobs run again, and \
                  records that were delayed since then are lost",
@@ -118,17 +133,5 @@ impl TopicPlan {
             ends: self.manifests.iter().map(Manifest::end).take(self.partition_count).collect(),
         };
         StateTarget { owner: &self.source.owner, states: &self.states, topic }
-    }
-}
-
-impl ChosenQueues for Restore<'_> {
-    fn has_queue(&self, id: &str) -> Result<bool, ApiError> {
-        let Restore { caller, request, .. } = self;
-        if request.skip_denied_groups {
-            return Ok(caller.access.may(Operation::Read, Resource::group(id)));
-        }
-        let checked =
-            caller.access.check_unnamed(Operation::Read, Resource::group(id), "a queue of the topic");
-        checked.map(|()| true).map_err(|error| error.with_field("skip_denied_groups"))
     }
 }
