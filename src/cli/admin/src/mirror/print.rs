@@ -88,7 +88,8 @@ pub fn promotion(
     if response.waiting_for.is_empty() {
         let mut promoted = counted(response.topics.len(), "topic");
         if !request.force {
-            promoted += &format!(", with the offsets of {}", counted(response.group_count as usize, "group"));
+            let readers = if response.group_count == 1 { "group or queue" } else { "groups and queues" };
+            promoted += &format!(", with the progress of {} {readers}", response.group_count);
         }
         lines.push(format!("{} {promoted}", if request.dry_run { "would promote" } else { "promoted" }));
     }

@@ -178,7 +178,7 @@ impl Registry {
             if !skipped.contains_key(&**subject) || copy.referrers_of(key).next().is_some() {
                 return Err(forbidden(format!(
                     "version {number} of {} has another schema here; to restore the saved one, delete that \
-                     version permanently",
+                     version permanently, if no records use it",
                     subject_text(subject, rights)
                 )));
             }
