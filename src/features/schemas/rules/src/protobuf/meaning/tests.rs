@@ -33,6 +33,8 @@ fn a_type_must_keep_all_values() {
         ("optional int32", "int32", "\"not set\" is read as 0"),
         ("int32", "optional int32", "0 is read as \"not set\""),
         ("repeated string", "string", "[a, b] is read as b"),
+        ("string", "repeated string", "\"\" is read as []"),
+        ("int32", "repeated int32", "0 is read as []"),
         ("map<string, int64>", "map<string, int32>", "M.a.value: the writer has int64"),
         ("E", "bool", "SENT is read as true"),
         ("bool", "E", "true is read as SENT"),
@@ -91,6 +93,8 @@ fn a_field_must_keep_its_default_and_its_unit() {
         let [writer, reader] = [writer, reader].map(|option| format!("optional int64 a = 1 [{option}];"));
         assert_misreads("proto2", &writer, &reader, example);
     }
+    let list = "repeated string a = 1;";
+    assert_misreads("proto2", "optional string a = 1 [default = 'x'];", list, "\"x\" is read as []");
 }
 
 #[test]
@@ -98,7 +102,8 @@ fn the_usual_changes_misread_nothing() {
     let with = |values| format!("enum E {{ {values} }} E a = 1;");
     for (writer, reader) in [
         ("int32 a = 1; uint32 b = 2; sint32 c = 3;", "int64 a = 1; int64 b = 2; sint64 c = 3;"),
-        ("string a = 1; string b = 2; bool c = 3;", "bytes a = 1; repeated string b = 2; int32 c = 3;"),
+        ("string a = 1; bool c = 3;", "bytes a = 1; int32 c = 3;"),
+        ("optional string a = 1; M b = 2;", "repeated string a = 1; repeated M b = 2;"),
         ("int32 a = 1; int32 b = 2;", "int32 renamed = 1 [json_name = 'a']; reserved 2; M next = 3;"),
         ("int32 a_b = 1; int32 c_d = 2;", "int32 aB = 1; int32 renamed = 2 [json_name = 'cD'];"),
         ("optional float a = 1; M b = 2;", "oneof o { float a = 1; double c = 3; } optional M b = 2;"),

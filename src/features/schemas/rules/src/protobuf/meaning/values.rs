@@ -23,6 +23,7 @@ pub(super) fn misreading(reader: &FieldDescriptor, writer: &FieldDescriptor) -> 
         .or_else(|| changed_unit(reader, writer))
         .or_else(|| lost_presence(reader, writer))
         .or_else(|| gained_presence(reader, writer))
+        .or_else(|| default_as_empty_list(reader, writer))
 }
 
 /// Finds a field that no longer tells whether it is set.
@@ -38,6 +39,15 @@ fn gained_presence(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Option
     (omits_default(writer) && can_be_unset(reader)).then(|| {
         let default = constant(&writer.kind(), &writer.default_value());
         format!("only the reader's field can be unset, so {default} is read as \"not set\" (add a new field)")
+    })
+}
+
+/// Finds a single value that becomes a list, although the data does not have its default.
+fn default_as_empty_list(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Option<String> {
+    let declares_default = can_be_unset(writer) && writer.field_descriptor_proto().default_value.is_some();
+    (reader.is_list() && (omits_default(writer) || declares_default)).then(|| {
+        let default = constant(&writer.kind(), &writer.default_value());
+        format!("only the reader has a list, so {default} is read as [] (add a new field)")
     })
 }
 

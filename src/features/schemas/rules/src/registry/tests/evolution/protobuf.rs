@@ -150,7 +150,7 @@ fn values_of(field: &FieldDescriptor) -> Vec<Value> {
         Kind::Uint64 => [1, u64::MAX].map(Value::U64).into(),
         Kind::Bool => vec![Value::Bool(true)],
         Kind::Enum(of) => of.values().skip(1).map(|value| Value::EnumNumber(value.number())).collect(),
-        Kind::String => vec![Value::String("a".into())],
+        Kind::String => ["", "a"].map(|text| Value::String(text.into())).into(),
         _ => vec![Value::Bytes(vec![0xff].into())],
     }
 }
