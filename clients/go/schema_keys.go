@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"encoding/json/jsontext"
 	"errors"
+	"fmt"
 	"maps"
 	"math"
 	"regexp"
@@ -14,7 +15,9 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/anypb"
 )
 
 // This file gives equal keys equal bytes. The broker and the other libraries write the same form, so it must not change.
@@ -156,23 +159,73 @@ func keyNumber(text string) (string, error) {
 	return sign + "0." + strings.Repeat("0", -point) + digits, nil
 }
 
-// sortFields puts the fields of an encoded message in the order of their numbers. Go writes those of a oneof last.
-func sortFields(payload []byte, message protoreflect.MessageDescriptor) {
+// protobufKey encodes a message in the form of keys.
+func protobufKey(message proto.Message) ([]byte, error) {
+	payload, err := proto.MarshalOptions{Deterministic: true}.Marshal(message)
+	if err != nil {
+		return nil, err
+	}
+	return sortedFields(payload, message.ProtoReflect().Descriptor())
+}
+
+// sortedFields puts the fields of an encoded message in the order of their numbers. Go writes those of a oneof last.
+func sortedFields(payload []byte, message protoreflect.MessageDescriptor) ([]byte, error) {
+	if message.FullName() == "google.protobuf.Any" {
+		return repacked(payload)
+	}
 	fields := map[protowire.Number][]byte{}
 	for rest := payload; len(rest) > 0; {
-		number, wireType, size := protowire.ConsumeField(rest)
+		number, _, size := protowire.ConsumeField(rest)
 		if size < 0 {
 			// Unknown fields can be any bytes.
-			return
+			return payload, nil
 		}
-		if field := message.Fields().ByNumber(number); field != nil && field.Message() != nil && wireType == protowire.BytesType {
-			content, _ := protowire.ConsumeBytes(rest[protowire.SizeTag(number):])
-			sortFields(content, field.Message())
+		field, err := sortedWithin(rest[:size], message.Fields().ByNumber(number))
+		if err != nil {
+			return nil, err
 		}
-		fields[number] = append(fields[number], rest[:size]...)
+		fields[number] = append(fields[number], field...)
 		rest = rest[size:]
 	}
+	var sorted []byte
 	for _, number := range slices.Sorted(maps.Keys(fields)) {
-		payload = payload[copy(payload, fields[number]):]
+		sorted = append(sorted, fields[number]...)
 	}
+	return sorted, nil
+}
+
+// sortedWithin sorts the content of an encoded field, if that is a message or a group.
+func sortedWithin(encoded []byte, field protoreflect.FieldDescriptor) ([]byte, error) {
+	if field == nil || field.Message() == nil {
+		return encoded, nil
+	}
+	number, wireType, size := protowire.ConsumeTag(encoded)
+	tag := protowire.AppendTag(nil, number, wireType)
+	switch wireType {
+	case protowire.BytesType:
+		content, _ := protowire.ConsumeBytes(encoded[size:])
+		sorted, err := sortedFields(content, field.Message())
+		return protowire.AppendBytes(tag, sorted), err
+	case protowire.StartGroupType:
+		content, _ := protowire.ConsumeGroup(number, encoded[size:])
+		sorted, err := sortedFields(content, field.Message())
+		return protowire.AppendGroup(tag, number, sorted), err
+	}
+	return encoded, nil
+}
+
+// repacked gives the content of an Any the form of a key. Any program can have packed it.
+func repacked(payload []byte) ([]byte, error) {
+	var packed anypb.Any
+	if err := proto.Unmarshal(payload, &packed); err != nil || len(packed.Value) == 0 {
+		return payload, err
+	}
+	content, err := packed.UnmarshalNew()
+	if err != nil {
+		return nil, fmt.Errorf("an Any in a key needs its type %q; import its generated code: %w", packed.TypeUrl, err)
+	}
+	if packed.Value, err = protobufKey(content); err != nil {
+		return nil, err
+	}
+	return proto.Marshal(&packed)
 }

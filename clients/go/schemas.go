@@ -260,15 +260,11 @@ func (c *Client) loadEncoder(entry *schemaEntry, key schemaKey, schema *Schema) 
 	case key.message != nil:
 		indexes := messageIndexes(protodesc.ToFileDescriptorProto(key.message.ParentFile()))
 		entry.prefix = append(entry.prefix, indexes[string(key.message.FullName())][0]...)
-		// Equal keys must have equal bytes.
-		options := proto.MarshalOptions{Deterministic: true}
-		entry.encode = func(value any) ([]byte, error) {
-			payload, err := options.Marshal(value.(proto.Message))
-			if key.hasKeys {
-				sortFields(payload, key.message)
-			}
-			return payload, err
+		marshal := proto.MarshalOptions{Deterministic: true}.Marshal
+		if key.hasKeys {
+			marshal = protobufKey
 		}
+		entry.encode = func(value any) ([]byte, error) { return marshal(value.(proto.Message)) }
 	case format == pb.SchemaFormat_SCHEMA_FORMAT_PROTOBUF:
 		return &Error{Code: "INVALID_REQUEST", Message: "subject " + key.subject + " has Protobuf, so the value must be a message"}
 	case format != pb.SchemaFormat_SCHEMA_FORMAT_JSON:

@@ -1,7 +1,18 @@
 // Gives equal keys equal bytes. The broker and the other libraries write the same form, so it must not change.
 
-import { type DescField, type DescMessage, fromBinary, ScalarType } from "@bufbuild/protobuf";
-import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
+import {
+  createRegistry,
+  type DescField,
+  type DescFile,
+  type DescMessage,
+  fromBinary,
+  type Message,
+  type Registry,
+  ScalarType,
+  toBinary,
+} from "@bufbuild/protobuf";
+import { BinaryReader, BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
+import { AnySchema } from "@bufbuild/protobuf/wkt";
 
 /** A string, with a colon if it is a name, or a brace. */
 const TOKEN = /("(?:[^"\\]|\\.)*")\s*(:)?|[{}]/g;
@@ -76,37 +87,72 @@ function withPoint(digits: string, point: number): string {
 /** One value of a field, as views of its message's payload. */
 interface WireField {
   number: number;
+  wireType: WireType;
   /** With its tag. */
   bytes: Uint8Array;
-  /** The bytes after the length. Empty if the value has no length. */
+  /** The bytes after the length, or the fields of a group. Empty for other values. */
   content: Uint8Array;
 }
 
-/** Sorts the entries of an encoded message's maps by their keys, in place. */
-export function sortMaps(type: DescMessage, payload: Uint8Array): void {
-  for (const [number, values] of Map.groupBy(fieldsOf(payload), (one) => one.number)) {
-    const field = type.fields.find((one) => one.number === number);
-    if (field?.message) {
-      // The value of a map's entry has the number 2.
-      const inEntries = (): WireField[] =>
-        values.flatMap((one) => fieldsOf(one.content).filter((it) => it.number === 2));
-      for (const { content } of field.fieldKind === "map" ? inEntries() : values) sortMaps(field.message, content);
-    }
-    if (field?.fieldKind === "map") sortEntries(field, values, payload);
+/** Returns the function that encodes a message as a key. An `Any` needs a type of its file or of the imports. */
+export function protobufKeys(type: DescMessage): (message: Message) => Uint8Array {
+  const files = new Set<DescFile>([type.file]);
+  for (const file of files) {
+    for (const imported of file.dependencies) files.add(imported);
   }
+  const types = createRegistry(...files);
+  return (message) => sortedMessage(type, toBinary(type, message), types);
 }
 
-/** The entries are in a row. */
-function sortEntries(field: DescField & { fieldKind: "map" }, entries: WireField[], payload: Uint8Array): void {
-  const keyed = entries.map(({ bytes }) => {
-    const message = fromBinary(field.parent, bytes) as unknown as Record<string, object>;
+/** Sorts the entries of an encoded message's maps by their keys. */
+function sortedMessage(type: DescMessage, payload: Uint8Array, types: Registry): Uint8Array {
+  if (type.typeName === AnySchema.typeName) return repacked(payload, types);
+  const parts = Array.from(
+    Map.groupBy(fieldsOf(payload), (one) => one.number),
+    ([number, values]) => {
+      const field = type.fields.find((one) => one.number === number);
+      if (field?.fieldKind === "map") return sortedEntries(field, values, types);
+      return values.map((value) => sortedWithin(field?.message, value, types));
+    },
+  );
+  return Buffer.concat(parts.flat());
+}
+
+/** Sorts the content of a value, if that is a message or a group. */
+function sortedWithin(type: DescMessage | undefined, value: WireField, types: Registry): Uint8Array {
+  const hasContent = value.wireType === WireType.LengthDelimited || value.wireType === WireType.StartGroup;
+  return type && hasContent ? withContent(value, sortedMessage(type, value.content, types)) : value.bytes;
+}
+
+function withContent({ number, wireType }: WireField, content: Uint8Array): Uint8Array {
+  const writer = new BinaryWriter().tag(number, wireType);
+  if (wireType === WireType.StartGroup) return writer.raw(content).tag(number, WireType.EndGroup).finish();
+  return writer.bytes(content).finish();
+}
+
+function sortedEntries(field: DescField & { fieldKind: "map" }, entries: WireField[], types: Registry): Uint8Array[] {
+  const keyed = entries.map((entry) => {
+    const message = fromBinary(field.parent, entry.bytes) as unknown as Record<string, object>;
     const [key = ""] = Object.keys(message[field.localName] ?? {});
-    return { key, bytes };
+    // The value of an entry has the number 2.
+    const parts = fieldsOf(entry.content).map((part) =>
+      part.number === 2 ? sortedWithin(field.message, part, types) : part.bytes,
+    );
+    return { key, bytes: withContent(entry, Buffer.concat(parts)) };
   });
   const isText = field.mapKey === ScalarType.STRING || field.mapKey === ScalarType.BOOL;
   keyed.sort((one, other) => (isText ? byBytes(one.key, other.key) : Number(BigInt(one.key) - BigInt(other.key))));
-  const start = (entries[0] as WireField).bytes.byteOffset - payload.byteOffset;
-  payload.set(Buffer.concat(keyed.map((one) => one.bytes)), start);
+  return keyed.map((one) => one.bytes);
+}
+
+/** Gives the content of an `Any` the form of a key. Any program can have packed it. */
+function repacked(payload: Uint8Array, types: Registry): Uint8Array {
+  const packed = fromBinary(AnySchema, payload);
+  if (packed.value.length === 0) return payload;
+  const type = types.getMessage(packed.typeUrl.slice(packed.typeUrl.lastIndexOf("/") + 1));
+  if (!type) throw new Error(`an Any in a key needs its type "${packed.typeUrl}"; import it in the key's file`);
+  packed.value = sortedMessage(type, toBinary(type, fromBinary(type, packed.value)), types);
+  return toBinary(AnySchema, packed);
 }
 
 function fieldsOf(payload: Uint8Array): WireField[] {
@@ -115,10 +161,14 @@ function fieldsOf(payload: Uint8Array): WireField[] {
   while (reader.pos < reader.len) {
     const start = reader.pos;
     const [number, wireType] = reader.tag();
+    const tagSize = reader.pos - start;
     let content: Uint8Array = new Uint8Array();
     if (wireType === WireType.LengthDelimited) content = reader.bytes();
     else reader.skip(wireType, number);
-    fields.push({ number, bytes: payload.subarray(start, reader.pos), content });
+    const bytes = payload.subarray(start, reader.pos);
+    // The tag that ends a group is as long as the one that starts it.
+    if (wireType === WireType.StartGroup) content = bytes.subarray(tagSize, -tagSize);
+    fields.push({ number, wireType, bytes, content });
   }
   return fields;
 }

@@ -33,7 +33,7 @@ import {
   type Schema as Stored,
 } from "./gen/thalweg/v1/schema_pb.js";
 import type { ConsumerRecord } from "./record.js";
-import { jsonKeys, sortMaps } from "./schema-keys.js";
+import { jsonKeys, protobufKeys } from "./schema-keys.js";
 
 const CACHE_ENTRIES = 1000;
 /** The registry knows the Protobuf files in these folders. */
@@ -149,13 +149,13 @@ export class Schemas {
     if (schema && "typeName" in schema) {
       version = await this.#registerFile(subject, schema.file, new Map());
       prefix = Buffer.concat([prefix, messageIndexes(schema.file.proto).get(schema.typeName)?.[0] as Buffer]);
+      const asKey = isKey && protobufKeys(schema);
       encode = (value) => {
         const name = (value as { $typeName?: string }).$typeName ?? schema.typeName;
         if (typeof value !== "object" || name !== schema.typeName) throw new Error(`it is no ${schema.typeName}`);
         checkProtobuf(schema, value);
-        const payload = toBinary(schema, create(schema, value as MessageInitShape<DescMessage>));
-        if (isKey) sortMaps(schema, payload);
-        return payload;
+        const message = create(schema, value as MessageInitShape<DescMessage>);
+        return asKey ? asKey(message) : toBinary(schema, message);
       };
     } else {
       version = await (schema ? this.#register(subject, asMessage(schema)) : this.#version({ subject }));

@@ -134,7 +134,7 @@ def message_indexes(descriptor: bytes) -> dict[str, list[bytes]]:
     for counts_maps in (True, False):
         for name, path in walk(file.message_type, f"{file.package}.".lstrip("."), []):
             forms = found.setdefault(name, [b"\0"] if path == [0] else [])
-            forms.append(b"".join(_varint(2 * number) for number in (len(path), *path)))
+            forms.append(b"".join(encode_varint(2 * number) for number in (len(path), *path)))
     return found
 
 
@@ -158,5 +158,6 @@ def read_message(data: bytes, indexes: dict[str, list[bytes]], kind: type[Messag
     raise ValueError(f"it is no message {name}")
 
 
-def _varint(number: int) -> bytes:
-    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + _varint(number >> 7)
+def encode_varint(number: int) -> bytes:
+    """Returns Protobuf's encoding of a number that is not negative."""
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + encode_varint(number >> 7)

@@ -68,6 +68,19 @@ fn equal_keys_in_avro_and_protobuf_have_one_payload() {
     }
 }
 
+/// The libraries have the same case in `tests/schemas/packed-key.json`.
+#[test]
+fn a_group_and_an_any_get_the_form_of_a_key() {
+    let file = r#"syntax = "proto2"; import "google/protobuf/any.proto"; message P {
+        optional group G = 1 { oneof one { int32 choice = 1; } map<string, int32> m = 2; }
+        optional google.protobuf.Any any = 2; }"#;
+    let given = &b"\x0b\x12\x06\x0a\x02ab\x10\x01\x12\x03\x0a\x01a\x08\x01\x0c"[..];
+    let sorted = &b"\x0b\x08\x01\x12\x05\x0a\x01a\x10\0\x12\x06\x0a\x02ab\x10\x01\x0c"[..];
+    let key = [given, b"\x12\x18\x0a\x03a/P\x12\x11", given].concat();
+    let expected = [sorted, b"\x12\x1a\x0a\x03a/P\x12\x13", sorted].concat();
+    assert_eq!(stored_key(Protobuf, file, &key)[1..], expected);
+}
+
 #[test]
 fn an_avro_payload_gets_the_form_of_its_reader_and_needs_one() {
     let topic = Topic::of(Avro, OLD);
