@@ -255,6 +255,12 @@ func (c *Client) loadEncoder(entry *schemaEntry, key schemaKey, schema *Schema) 
 	if err != nil {
 		return err
 	}
+	// The registry guards only the subjects that end in "-key".
+	if key.hasKeys && version.Version > 1 && !strings.HasSuffix(key.subject, "-key") {
+		text := "subject %s has several versions, and each puts a key into another partition; encode with the schema of " +
+			"the topic's keys and the subject TOPIC-key, where that schema has the same id"
+		return &Error{Code: "INVALID_REQUEST", Message: fmt.Sprintf(text, key.subject)}
+	}
 	entry.id, entry.prefix = version.Id, binary.BigEndian.AppendUint32([]byte{0}, uint32(version.Id))
 	switch format := version.Schema.GetFormat(); {
 	case key.message != nil:

@@ -75,6 +75,16 @@ func TestNullsStayAndMistakesHaveCodes(t *testing.T) {
 	expectCode(t, err, "UNSUPPORTED")
 }
 
+func TestANewVersionOfAnySubjectMovesNoKey(t *testing.T) {
+	client, subject := connect(t), rand.Text()
+	_, err := client.EncodeKey(t.Context(), subject, 1, &Schema{Format: "json", Text: `{"type":"integer"}`})
+	must(t, err)
+	for _, schema := range []*Schema{{Format: "json", Text: `{"type":"number"}`}, nil} {
+		_, err = client.EncodeKey(t.Context(), subject, 1, schema)
+		expectCode(t, err, "INVALID_REQUEST")
+	}
+}
+
 func TestIndexesNameNestedMessages(t *testing.T) {
 	var file descriptorpb.FileDescriptorProto
 	text := `message_type {name: "A"} message_type {name: "B" nested_type {name: "E" options {map_entry: true}} nested_type {name: "C"}}`

@@ -148,6 +148,15 @@ class Schemas(unittest.IsolatedAsyncioTestCase):
             [expected] = self.client.stub(SchemaServiceStub).EncodeValues(request).values
             self.assertEqual(found, [expected, expected])
 
+    async def test_a_new_version_of_any_subject_moves_no_key(self) -> None:
+        subject = uuid.uuid4().hex
+        first, second = (Schema("json", json.dumps({"type": kind})) for kind in ("integer", "number"))
+        key = self.client.encode(subject, 1, first, key=True)
+        for schema in second, None:
+            with self.assertRaisesRegex(thalweg.Error, "another partition"):
+                self.client.encode(subject, 1, schema, key=True)
+        self.assertEqual(self.client.encode(f"{subject}-key", 1, first), key)
+
     async def test_indexes_name_nested_messages(self):
         nested = [{"name": "E", "options": {"map_entry": True}}, {"name": "C"}]
         file = FileDescriptorProto(message_type=[{"name": "A"}, {"name": "B", "nested_type": nested}])

@@ -74,6 +74,16 @@ function refusing<Result>(id: number, convert: () => Result): Result {
   }
 }
 
+/** Refuses a version that would move keys. The registry guards only the subjects that end in `-key`. */
+function checkKeysStay(subject: string, version: number): void {
+  if (version <= 1 || subject.endsWith("-key")) return;
+  throw new ThalwegError(
+    "INVALID_REQUEST",
+    `subject ${subject} has several versions, and each puts a key into another partition; encode with the schema of ` +
+      "the topic's keys and the subject TOPIC-key, where that schema has the same id",
+  );
+}
+
 /** Registers and reads schemas, and keeps the functions that encode and decode with them. */
 export class Schemas {
   readonly #connection: Connection;
@@ -175,6 +185,7 @@ export class Schemas {
         [encode] = await avro(stored.text, used, isKey);
       }
     }
+    if (isKey) checkKeysStay(subject, version.version);
     const { id } = version;
     prefix.writeInt32BE(id, 1);
     return (value) => refusing(id, () => Buffer.concat([prefix, encode(value)]));

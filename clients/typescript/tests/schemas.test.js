@@ -223,3 +223,11 @@ test("a key has the bytes that the broker gives it", async () => {
     assert.deepEqual(found, [Buffer.from(values[0]), Buffer.from(values[0])]);
   }
 });
+
+test("a new version of any subject moves no key", async () => {
+  const subject = randomUUID();
+  await client.encodeKey(subject, 1, { format: "json", text: '{"type":"integer"}' });
+  for (const schema of [{ format: "json", text: '{"type":"number"}' }, undefined]) {
+    await assert.rejects(client.encodeKey(subject, 1, schema), /another partition/);
+  }
+});

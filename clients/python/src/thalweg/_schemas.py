@@ -89,6 +89,16 @@ def decoding(record: Record, kind: type[Message] | Schema | None, is_key: bool) 
     return Reading(writer, reader), (source[size:] + data if header else data[size:], message)
 
 
+def _check_keys_stay(subject: str, version: int) -> None:
+    """Refuses a version that would move keys. The registry guards only the subjects that end in `-key`."""
+    if version > 1 and not subject.endswith("-key"):
+        raise Error(
+            "INVALID_REQUEST",
+            f"subject {subject} has several versions, and each puts a key into another partition; encode with the "
+            "schema of the topic's keys and the subject TOPIC-key, where that schema has the same id",
+        )
+
+
 def _as_message(schema: Schema) -> pb.Schema:
     used = [pb.SchemaReference(**one._asdict()) for one in schema.references]
     return pb.Schema(format=_FORMATS[schema.format], text=schema.text, references=used)
@@ -146,6 +156,8 @@ class Schemas:
             version = self._register(subject, _as_message(schema))
         else:
             version = self._register_file(subject, schema.file, {})
+        if is_key:
+            _check_keys_stay(subject, version.version)
         prefix, stored = b"\0" + version.id.to_bytes(4, "big"), version.schema
         encode: _formats.Encode = lambda message: message.SerializeToString(deterministic=True)
         as_key: Callable[[bytes], bytes] = lambda payload: payload
