@@ -185,19 +185,22 @@ async fn decode<T: WithRecords>(
 ) -> Result<(), ApiError> {
     let decoded = schemas.decode_read(caller, &decoding.forms, response.records()?).await;
     if let Err(error) = &decoded
-        && error.retriable() != Retriable::No
         && let Some(queue) = &decoding.queue
+        && let Some(request) = returning(queue, response.jobs(), error)
     {
         let caller = Caller { deadline: None, ..caller.clone() }.with_timeout(RETURN_TIMEOUT);
-        if let Err(error) = queues.settle(&caller, returning(queue, response.jobs())).await {
+        if let Err(error) = queues.settle(&caller, request).await {
             tracing::debug!(queue, %error, "jobs that were not decoded stay locked");
         }
     }
     decoded
 }
 
-/// The request that gives jobs back without counting their delivery.
-fn returning(queue: &str, jobs: &[v1::Delivery]) -> v1::SettleRequest {
+/// The request that gives jobs back without counting their delivery. `None` if their decoding would fail again.
+fn returning(queue: &str, jobs: &[v1::Delivery], error: &ApiError) -> Option<v1::SettleRequest> {
+    if error.retriable() == Retriable::No {
+        return None;
+    }
     let mut settlements = Vec::new();
     for delivery in jobs {
         settlements.extend(delivery.records.iter().map(|record| v1::Settlement {
@@ -209,7 +212,7 @@ fn returning(queue: &str, jobs: &[v1::Delivery]) -> v1::SettleRequest {
             ..Default::default()
         }));
     }
-    v1::SettleRequest { group_id: queue.to_owned(), settlements }
+    Some(v1::SettleRequest { group_id: queue.to_owned(), settlements })
 }
 
 /// A response that can have records.
@@ -344,5 +347,35 @@ impl WithRecords for v1::WorkResponse {
             }
         }
         messages
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use thalweg_types::ErrorCode;
+
+    fn delivery(partition: i32, lock_id: u64, offsets: &[i64]) -> v1::Delivery {
+        let records = offsets.iter().map(|&offset| v1::Record { offset, ..Default::default() }).collect();
+        v1::Delivery { topic: "t".into(), partition, lock_id, records, ..Default::default() }
+    }
+
+    #[test]
+    fn jobs_are_given_back_only_if_their_decoding_can_succeed_later() {
+        let deliveries = vec![delivery(0, 7, &[3, 5]), delivery(1, 8, &[4])];
+        let received = v1::ReceiveResponse { deliveries: deliveries.clone() };
+        let event = v1::work_response::Event::Delivered(v1::Deliveries { deliveries });
+        let streamed = v1::WorkResponse { event: Some(event) };
+        let temporary = ApiError::new(ErrorCode::CoordinatorNotAvailable, "no");
+        let permanent = ApiError::new(ErrorCode::MessageTooLarge, "no");
+        for jobs in [received.jobs(), streamed.jobs()] {
+            let v1::SettleRequest { group_id, settlements } = returning("q", jobs, &temporary).unwrap();
+            assert_eq!(group_id, "q");
+            assert!(settlements.iter().all(|one| one.topic == "t" && one.outcome() == v1::Outcome::Return));
+            let returned =
+                Vec::from_iter(settlements.iter().map(|one| (one.partition, one.lock_id, one.offset)));
+            assert_eq!(returned, [(0, 7, 3), (0, 7, 5), (1, 8, 4)]);
+            assert_eq!(returning("q", jobs, &permanent), None);
+        }
     }
 }
