@@ -105,5 +105,14 @@ async fn a_repeat_is_recognised_although_a_newer_schema_encodes_it() {
         let request = "POST /topics/events/records?encode&input=lines&message_id=request";
         assert_eq!(web.call(request, &[], lines).await.status, 200);
     }
+
+    // After a version that the records do not fit, a repeat needs the earlier one.
+    register_protobuf(&dev, "events-value", &first.replace("string id = 1;", "int32 n = 2;"));
+    let import = ["produce", "events", "--encode", "--message-id", "file", "--schema-version", "1"];
+    dev.cli(&import[..5]).input(lines).run().refused(&["may be stored already", "--schema-version"]);
+    dev.cli(&import).input(lines).run().ok();
+    let request = "POST /topics/events/records?encode&input=lines&message_id=request";
+    assert_eq!(web.call(request, &[], lines).await.status, 400);
+    assert_eq!(web.call(&format!("{request}&schema_version=1"), &[], lines).await.status, 200);
     assert_eq!(decoded(dev.cli(&[]), "events").text().lines().count(), 4);
 }

@@ -92,6 +92,18 @@ impl Options {
         Ok(options)
     }
 
+    /// Adds the remedy for a repeated write, whose stored records may not fit a newer version of their schema.
+    fn with_remedy_for_repeat(&self, error: HttpError) -> HttpError {
+        let can_be_repeat = self.id.is_some() || !self.write_id.is_empty();
+        if !can_be_repeat || error.error.record().is_none() {
+            return error;
+        }
+        error.with_other_remedy(
+            "send JSON that fits the subject's schema; if this repeats a write from before a new version, its records \
+             may be stored already, so repeat it unchanged with the earlier schema_version",
+        )
+    }
+
     /// The number of records in a body. It needs no memory for them.
     fn count(&self, body: &[u8]) -> Result<usize, HttpError> {
         let mut count = 0;
@@ -194,7 +206,7 @@ pub(crate) async fn write(
         id.apply(&mut records);
     }
     if let Err(error) = options.encoding.apply(upstream.clone(), topic, &mut records).await {
-        return Err(with_line(error, options, &records, &[]));
+        return Err(with_line(options.with_remedy_for_repeat(error), options, &records, &[]));
     }
     let mut written = Written::new(records.len());
     let calls = by_partition(upstream.clone(), topic, options, records).await?;

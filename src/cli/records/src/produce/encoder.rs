@@ -16,6 +16,8 @@ pub struct Encoder {
     admin: Admin,
     /// `None`: that part stays as it is.
     encoders: Parts<TextEncoder>,
+    /// Whether an earlier run may have stored these records with an older version.
+    can_be_repeat: bool,
 }
 
 impl Encoder {
@@ -42,7 +44,8 @@ impl Encoder {
             &flags.key_message,
         );
         let value = encoder("value", flags.encode, &flags.subject, flags.schema_version, &flags.message);
-        (key.is_some() || value.is_some()).then_some(Encoder { admin, encoders: [key, value] })
+        let can_be_repeat = args.message_id.is_some() && flags.schema_version.is_none();
+        (key.is_some() || value.is_some()).then_some(Encoder { admin, encoders: [key, value], can_be_repeat })
     }
 
     /// Whether the keys and the values are encoded.
@@ -74,6 +77,7 @@ impl Encoder {
         place_of: impl Fn(usize) -> String,
     ) -> Result<Vec<Parts<Bytes>>, CliError> {
         let admin = &self.admin;
+        let can_be_repeat = self.can_be_repeat;
         let unchanged = |text: &Option<JsonText>| text.as_ref().map(|text| text.json.clone());
         let mut written = Vec::from_iter(records.iter().map(|parts| parts.each_ref().map(unchanged)));
         for (part, encoder) in self.encoders.iter_mut().enumerate() {
@@ -94,7 +98,8 @@ impl Encoder {
             let encoded = encoder.encode(&texts, call).await.map_err(|(first, error)| {
                 let find =
                     |index: usize| Some((place_of(*indexes.get(first + index)?), &texts[first + index]));
-                record_error(&error, part, encoder.subject(), find).unwrap_or_else(|| schema_error(error))
+                record_error(&error, part, encoder.subject(), can_be_repeat, find)
+                    .unwrap_or_else(|| schema_error(error))
             })?;
             for (index, bytes) in indexes.into_iter().zip(encoded) {
                 written[index][part] = Some(bytes);
@@ -116,6 +121,7 @@ fn record_error<'t>(
     error: &ClientError,
     part: usize,
     subject: &str,
+    can_be_repeat: bool,
     find: impl FnOnce(usize) -> Option<(String, &'t JsonText)>,
 ) -> Option<CliError> {
     let error = error.api_error()?;
@@ -129,6 +135,10 @@ fn record_error<'t>(
         _ if name == "value" && text.json.starts_with(b"[") => {
             format!("if each element is a record, add --input array; otherwise {show}")
         }
+        _ if name == "value" && can_be_repeat => format!(
+            "if this repeats an import from before a new version, its records may be stored already, so repeat it \
+             with the earlier --schema-version; otherwise {show}"
+        ),
         _ => show,
     };
     Some(CliError::failed(format_args!("the {name} in {place}: {why}")).with_hint(hint))
