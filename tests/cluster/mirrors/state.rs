@@ -148,6 +148,10 @@ fn mirrors_in_opposite_directions_undo_no_change_of_a_denial_or_a_schema() {
     first.ok("schema configure --compatibility none");
     second.command("schema register later - --format avro").input(r#""long""#).run().ok();
     assert!(!await_text(&first, "schema list", "later").contains("shared"));
+    await_text(&first, "mirror describe m", "has a change that the source lacks");
+    for line in ["mirror promote m --dry-run", "mirror promote m"] {
+        first.command(line).run().refused(&["has a change that the source lacks"]);
+    }
     first.ok("acl remove analyst read subject:t-value --deny");
     second.ok("acl add other-user read other --deny");
     assert!(!await_text(&first, "acl list", "other-user").contains("analyst"));
@@ -155,7 +159,7 @@ fn mirrors_in_opposite_directions_undo_no_change_of_a_denial_or_a_schema() {
     await_absent(&second, "acl list", "analyst");
     await_absent(&second, "schema list", "shared");
     for site in [&first, &second] {
-        await_text(site, "schema configure", "NONE");
+        await_text(site, "schema configure", "none");
     }
 }
 

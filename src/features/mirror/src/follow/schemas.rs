@@ -17,6 +17,8 @@ use tokio::time::Instant;
 
 /// The usual topic of Confluent's registry.
 const CONFLUENT_TOPIC: &str = "_schemas";
+/// The end of a note about a subject that keeps a later change of this cluster.
+const OWN_CHANGE: &str = " has a change that the source lacks";
 /// The size of one fetch.
 const FETCH_BYTES: usize = 4 << 20;
 /// How long the source may wait for its disk.
@@ -74,7 +76,10 @@ impl Reader {
         let problems = differences.problems.iter().chain(&self.unreadable);
         let problems =
             problems.map(|text| Problem::permanent(wire::shown(text)).about("a schema is not copied"));
-        Ok(Findings { problems: problems.collect(), notes: notes.map(wire::shown).collect() })
+        let mut findings = Findings { problems: problems.collect(), notes: notes.map(wire::shown).collect() };
+        let own_changes = differences.changed_here.iter().map(|name| wire::shown(name) + OWN_CHANGE);
+        findings.notes.extend(own_changes);
+        Ok(findings)
     }
 
     /// Reads up to the present end of the topic.
@@ -140,6 +145,16 @@ impl Reader {
             self.next = self.next.max(batch.header.next_offset());
         }
         Ok(())
+    }
+}
+
+/// Refuses a planned promotion if one of the mirror's notes says that a subject keeps a change of this cluster.
+pub fn check_no_own_change(notes: &[String]) -> Result<(), Problem> {
+    match notes.iter().find(|note| note.ends_with(OWN_CHANGE)) {
+        Some(note) => {
+            Err(Problem::permanent(format!("{note}; make it at the source too, or undo it in this cluster")))
+        }
+        None => Ok(()),
     }
 }
 

@@ -58,6 +58,7 @@ pub(super) async fn promote(
         findings.extend(follow::copy_the_rest(link, &view, &mut schemas).await);
         response.notes.extend(findings.into_notes()?);
     }
+    schemas::check_no_own_change(if is_dry_run { &before.notes } else { &response.notes })?;
     let topics = selection.unpromoted(link);
     if let Some(topic) = topics.iter().find(|topic| topics::is_gone(topic, &view)) {
         let message = format!(
@@ -266,6 +267,7 @@ async fn complete(
                 response.notes.push(note);
             }
         }
+        schemas::check_no_own_change(&response.notes)?;
     }
     let (groups, findings) = groups::read(link, view, true).await;
     response.notes.extend(findings.into_notes()?);

@@ -21,7 +21,13 @@ impl Schemas {
         source: SourceRegistry,
     ) -> CallFuture<'a, MirrorDifferences> {
         Box::pin(async move {
-            let plan = move |base: &Snapshot| base.registry.mirror(&source);
+            // Other registries have no times, so their changes count as those of this cluster.
+            let now = if source.is_thalweg() { None } else { self.change_time() };
+            let plan = move |base: &Snapshot| {
+                let mut change = base.registry.mirror(&source)?;
+                change.records = with_change_times(&base.registry, change.records, now)?;
+                Ok(change)
+            };
             self.write_in_parts(&self.replica, caller, plan).await
         })
     }

@@ -12,6 +12,7 @@ use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::SavedSchemas;
 use thalweg_schema_rules::{Change, Draft, Registry, Rights, subjects_of_topic};
 use thalweg_state_transfer::{Mode, RestoredSchemas, malformed_part};
+use thalweg_types::Timestamp;
 use tonic_prost::prost::Message;
 
 /// The only part of an export. It has whole registries, because a record can name any schema. It is never stored.
@@ -63,7 +64,8 @@ impl Schemas {
             sources.push(SourceCluster { registry, required, last_used_id, reused_ids });
         }
         let access = caller.access.clone();
-        let now = self.change_time();
+        // The saved state is old. It replaces what this cluster has changed, but no change that a mirror brings.
+        let now = self.change_time().and(Some(Timestamp::NONE));
         let plan = move |base: &Snapshot| {
             let mut change = plan_restore(&base.registry, &sources, &SubjectRights(&access))?;
             if mode == Mode::Check {

@@ -68,6 +68,11 @@ impl ChangeTimes {
         self.by_item.get(&item).copied()
     }
 
+    /// All items with their times.
+    pub fn all(&self) -> impl Iterator<Item = (Item, i64)> {
+        self.by_item.iter().map(|(item, time)| (*item, *time))
+    }
+
     /// Applies a record.
     pub fn apply(&mut self, item: Item, time: Option<i64>) {
         if let Some(old) = self.by_item.remove(&item) {
@@ -83,7 +88,6 @@ impl ChangeTimes {
     pub fn set(&self, item: Item, time: i64) -> Vec<SchemaRecord> {
         let record = Key::ChangeTime(item).set(&time);
         match self.of(item) {
-            Some(old) if old == time => Vec::new(),
             None if self.by_item.len() >= MAX_TIMES => match self.by_time.get_min() {
                 Some((oldest, other)) if *oldest < time => vec![Key::ChangeTime(*other).delete(), record],
                 _ => Vec::new(),
@@ -91,11 +95,17 @@ impl ChangeTimes {
             _ => vec![record],
         }
     }
+
+    /// The records for a change at this time. It becomes later than the item's last change, also if that came from a
+    /// clock that is ahead.
+    pub fn advance(&self, item: Item, now: Timestamp) -> Vec<SchemaRecord> {
+        let earliest = self.of(item).map_or(0, |time| time.saturating_add(1));
+        self.set(item, earliest.max(now.as_millis()))
+    }
 }
 
 impl Registry {
-    /// The records of a change that is made in this cluster, each followed by the times of what it changes. A time is
-    /// later than the one that it replaces, also if that came from a clock that is ahead.
+    /// The records of a change that is made in this cluster, each followed by the times of what it changes.
     pub fn with_change_times(
         &self,
         records: Vec<SchemaRecord>,
@@ -107,9 +117,7 @@ impl Registry {
             let before = draft.state.clone();
             draft.add(vec![record])?;
             for item in changed_items(key, &before, &draft.state) {
-                let times = &draft.state.change_times;
-                let earliest = times.of(item).map_or(0, |time| time.saturating_add(1));
-                draft.add(times.set(item, earliest.max(now.as_millis())))?;
+                draft.add(draft.state.change_times.advance(item, now))?;
             }
         }
         Ok(draft.records)

@@ -9,6 +9,7 @@ use super::change_times::{Item, Setting};
 use super::records::Key;
 use super::settings::check_settings;
 use super::{AllRights, Change, Draft, Registry, VersionKey};
+use bytes::Bytes;
 use imbl::ordmap::DiffItem::{Add, Remove, Update};
 use round::Round;
 use std::collections::BTreeSet;
@@ -38,8 +39,8 @@ pub struct SourceRegistry {
     configured: imbl::OrdSet<Arc<str>>,
     left_out: confluent::LeftOut,
     owners: TopicOwners,
-    /// Whether the modes of its subjects are copied. Those of Confluent's registry are not read.
-    has_modes: bool,
+    /// Whether its records have Thalweg's format. The modes of Confluent's registry are not read.
+    is_thalweg: bool,
 }
 
 impl SourceRegistry {
@@ -78,7 +79,7 @@ impl SourceRegistry {
             }
         }
         self.state = next.state;
-        self.has_modes = format == RegistryFormat::Thalweg;
+        self.is_thalweg = format == RegistryFormat::Thalweg;
         Ok(())
     }
 
@@ -102,7 +103,11 @@ impl SourceRegistry {
     fn removed_versions(&self, own: &Registry) -> Vec<(VersionKey, i32)> {
         let mut removed = Vec::from_iter(self.removed.iter().cloned());
         for (id, key) in &own.by_id {
-            if self.state.has_removed(&key.0, *id) && own.is_gone_from(&self.state, &key.0, *id) {
+            let is_same_schema =
+                |removed: &Bytes| own.schemas.get(id).is_some_and(|stored| stored.fingerprint == *removed);
+            let is_removed = self.state.has_removed(&key.0, *id)
+                && self.state.removed_fingerprints(*id).any(is_same_schema);
+            if is_removed && self.state.versions_in_subject(&key.0, *id).next().is_none() {
                 removed.push((key.clone(), *id));
             }
         }
@@ -121,12 +126,17 @@ impl SourceRegistry {
     /// Whether the mode of a subject is copied. That of the registry is not, because a source is often made read-only
     /// for the move.
     fn has_mode_of(&self, subject: &str) -> bool {
-        self.has_modes && !subject.is_empty()
+        self.is_thalweg && !subject.is_empty()
     }
 
     /// The contexts and settings of the source that Thalweg does not have, one sentence each.
     pub fn left_out(&self) -> impl Iterator<Item = &str> {
         self.left_out.values().map(String::as_str)
+    }
+
+    /// Whether the source is a Thalweg cluster.
+    pub fn is_thalweg(&self) -> bool {
+        self.is_thalweg
     }
 
     /// Whether the source has never had a version or a setting, and has skipped no id.
@@ -135,13 +145,15 @@ impl SourceRegistry {
     }
 }
 
-/// How a registry still differs from its source after a copy, one sentence for each difference.
+/// How a registry still differs from its source after a copy.
 #[derive(Debug, Clone, Default)]
 pub struct MirrorDifferences {
-    /// What cannot be copied, for example because an id means another schema here.
+    /// A sentence about each thing that cannot be copied, for example because an id means another schema here.
     pub problems: Vec<String>,
-    /// The subjects that differ here on purpose, for example in the numbers of their versions.
+    /// A sentence about each subject that differs here on purpose, for example in the numbers of its versions.
     pub notes: Vec<String>,
+    /// What keeps a later change of this cluster: `subject "NAME"`, or `the registry`.
+    pub changed_here: BTreeSet<String>,
 }
 
 impl Registry {
@@ -150,7 +162,10 @@ impl Registry {
     pub fn mirror(&self, source: &SourceRegistry) -> Result<Change<MirrorDifferences>, ApiError> {
         let mut round = Round::new(self, source);
         round.copy_versions()?;
-        round.copy_settings()?;
+        round.copy_settings();
+        if source.owners.has_times {
+            round.copy_times()?;
+        }
         round.finish()
     }
 

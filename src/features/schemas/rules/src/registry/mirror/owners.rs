@@ -1,7 +1,7 @@
 //! [`TopicOwners`]: which cluster decides about a subject.
 
 use super::SourceRegistry;
-use crate::registry::change_times::{Item, Setting};
+use crate::registry::change_times::Item;
 use crate::registry::{AllRights, Draft, Registry, VersionKey};
 use std::collections::BTreeSet;
 use thalweg_proto::{ApiError, v1};
@@ -40,22 +40,12 @@ fn has_topic_of(topics: &BTreeSet<String>, subject: &str) -> bool {
 impl SourceRegistry {
     /// Whether an item of a subject keeps the state that it has in `own`, because it was changed there last.
     pub(super) fn is_outdated(&self, own: &Registry, subject: &str, item: Item) -> bool {
-        self.owners.is_shared(subject) && own.change_times.of(item) > self.state.change_times.of(item)
+        self.owners.is_shared(subject) && self.is_behind(own, item)
     }
 
-    /// The settings of a subject that `own` takes from the source.
-    pub(super) fn settings_to_copy(&self, own: &Registry, subject: &str) -> Vec<Setting> {
-        let mut settings = self.followed_settings(subject);
-        settings.retain(|setting| !self.is_outdated(own, subject, Item::setting(subject, *setting)));
-        settings
-    }
-
-    /// Gives an item that now has the source's state the source's time too.
-    pub(super) fn copy_time(&self, draft: &mut Draft, item: Item) -> Result<(), ApiError> {
-        match self.state.change_times.of(item) {
-            Some(time) if self.owners.has_times => draft.add(draft.state.change_times.set(item, time)),
-            _ => Ok(()),
-        }
+    /// Whether `own` has changed an item later than the source.
+    pub(super) fn is_behind(&self, own: &Registry, item: Item) -> bool {
+        own.change_times.of(item) > self.state.change_times.of(item)
     }
 
     /// Soft-deletes the versions that a failover has left behind, so that none becomes the latest one of the source

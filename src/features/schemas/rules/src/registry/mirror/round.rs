@@ -2,12 +2,13 @@
 
 use super::numbers::Numbers;
 use super::{MirrorDifferences, SourceRegistry, remove, replace_settings};
-use crate::registry::change_times::Item;
+use crate::registry::change_times::{Item, Setting};
 use crate::registry::import::copy_one;
 use crate::registry::settings::name;
 use crate::registry::{Change, Draft, Registry, VersionKey};
 use std::collections::BTreeSet;
 use thalweg_proto::{ApiError, v1};
+use thalweg_types::Timestamp;
 
 /// The plan so far.
 pub(super) struct Round<'a> {
@@ -15,12 +16,10 @@ pub(super) struct Round<'a> {
     source: &'a SourceRegistry,
     draft: Draft,
     differences: MirrorDifferences,
-    /// The versions that get the source's state, and so its time.
-    followed: BTreeSet<Item>,
-    /// Those of them that could not be changed. They keep their times, so that the source stays ahead.
+    /// The items whose later change here is reverted, because they follow the source.
+    reverted: BTreeSet<Item>,
+    /// The items that could not be changed. They keep their times, so that the source stays ahead.
     failed: BTreeSet<Item>,
-    /// The subjects that differ from the source because of a later change here.
-    ahead: BTreeSet<String>,
 }
 
 impl<'a> Round<'a> {
@@ -30,9 +29,8 @@ impl<'a> Round<'a> {
             source,
             draft: Draft::new(own),
             differences: MirrorDifferences::default(),
-            followed: BTreeSet::new(),
+            reverted: BTreeSet::new(),
             failed: BTreeSet::new(),
-            ahead: BTreeSet::new(),
         }
     }
 
@@ -40,7 +38,8 @@ impl<'a> Round<'a> {
     pub fn copy_versions(&mut self) -> Result<(), ApiError> {
         // The source may have changed a read-only subject in between.
         for subject in self.source.configured_subjects(self.own) {
-            if self.source.has_mode_of(subject) {
+            let mode_item = Item::setting(subject, Setting::Mode);
+            if self.source.has_mode_of(subject) && !self.source.is_outdated(self.own, subject, mode_item) {
                 let mode = v1::SubjectMode::Unspecified.into();
                 let writable = v1::SubjectSettings { mode, ..self.own.own_settings(subject) };
                 replace_settings(&mut self.draft, subject, writable)?;
@@ -58,22 +57,19 @@ impl<'a> Round<'a> {
         if self.draft.records.len() == mode_records {
             self.draft = Draft::new(self.own);
         }
-        for item in self.followed.difference(&self.failed) {
-            self.source.copy_time(&mut self.draft, *item)?;
-        }
         Ok(())
     }
 
-    /// Decides whether the versions with this id follow the source. `differs`: that would change them.
-    fn follows(&mut self, subject: &str, id: i32, differs: bool) -> bool {
-        let item = Item::versions(subject, id);
-        let is_outdated = self.source.is_outdated(self.own, subject, item);
-        if !is_outdated {
-            self.followed.insert(item);
-        } else if differs {
-            self.ahead.insert(subject.to_owned());
+    /// Decides whether an item that differs from the source gets the source's state.
+    fn follows(&mut self, subject: &str, item: Item) -> bool {
+        if self.source.is_outdated(self.own, subject, item) {
+            self.differences.changed_here.insert(name(subject));
+            return false;
         }
-        !is_outdated
+        if self.source.is_behind(self.own, item) {
+            self.reverted.insert(item);
+        }
+        true
     }
 
     fn fail(&mut self, (subject, number): &VersionKey, id: i32, error: &ApiError) {
@@ -89,7 +85,7 @@ impl<'a> Round<'a> {
             let is_gone =
                 |own: &&VersionKey| is_gone_under_any_number || (**own == key && !source.has_id_at(&key, id));
             let gone = Vec::from_iter(state.versions_in_subject(&key.0, id).filter(is_gone).cloned());
-            if !self.follows(&key.0, id, !gone.is_empty()) {
+            if gone.is_empty() || !self.follows(&key.0, Item::versions(&key.0, id)) {
                 continue;
             }
             for own in gone {
@@ -106,8 +102,7 @@ impl<'a> Round<'a> {
         for (id, key) in source.state.by_id.iter().filter(|(_, key)| !source.owners.is_own(&key.0)) {
             let Some(version) = source.state.exported(key) else { continue };
             let version = numbers.translate(version);
-            let differs = !self.draft.state.agrees(&version);
-            if self.follows(&key.0, *id, differs) && differs {
+            if !self.draft.state.agrees(&version) && self.follows(&key.0, Item::versions(&key.0, *id)) {
                 waiting.push((key, version));
             }
         }
@@ -132,26 +127,33 @@ impl<'a> Round<'a> {
     }
 
     /// Copies the settings, and gives the subjects their modes back.
-    pub fn copy_settings(&mut self) -> Result<(), ApiError> {
+    pub fn copy_settings(&mut self) {
         let source = self.source;
         for subject in source.configured_subjects(self.own) {
-            let here = self.own.own_settings(subject);
             let there = source.state.own_settings(subject);
-            let copied = source.settings_to_copy(self.own, subject);
-            let wanted = copied.iter().fold(here, |wanted, setting| setting.taken_from(there, wanted));
-            if source.followed_settings(subject).iter().any(|one| one.taken_from(there, wanted) != wanted) {
-                self.ahead.insert(subject.to_owned());
+            let mut wanted = self.own.own_settings(subject);
+            for setting in source.followed_settings(subject) {
+                let changed = setting.taken_from(there, wanted);
+                if changed != wanted && self.follows(subject, Item::setting(subject, setting)) {
+                    wanted = changed;
+                }
             }
             if let Err(error) = replace_settings(&mut self.draft, subject, wanted) {
-                self.differences.problems.push(format!(
-                    "the settings of {}: {}",
-                    name(subject),
-                    error.message
-                ));
-                continue;
+                self.failed.extend(Setting::ALL.map(|setting| Item::setting(subject, setting)));
+                let problem = format!("the settings of {}: {}", name(subject), error.message);
+                self.differences.problems.push(problem);
             }
-            for setting in copied {
-                source.copy_time(&mut self.draft, Item::setting(subject, setting))?;
+        }
+    }
+
+    /// Copies the source's later times. A reverted item gets a new one, so that the mirrors of this cluster follow.
+    pub fn copy_times(&mut self) -> Result<(), ApiError> {
+        for item in self.reverted.difference(&self.failed) {
+            self.draft.add(self.draft.state.change_times.advance(*item, Timestamp::NONE))?;
+        }
+        for (item, time) in self.source.state.change_times.all() {
+            if Some(time) > self.draft.state.change_times.of(item) && !self.failed.contains(&item) {
+                self.draft.add(self.draft.state.change_times.set(item, time))?;
             }
         }
         Ok(())
@@ -160,10 +162,6 @@ impl<'a> Round<'a> {
     /// Skips the source's ids, and returns the plan.
     pub fn finish(mut self) -> Result<Change<MirrorDifferences>, ApiError> {
         self.draft.add(self.draft.state.skip_ids(self.source.state.highest_id))?;
-        for subject in &self.ahead {
-            let note = format!("{} keeps a change of this cluster that the source lacks", name(subject));
-            self.differences.notes.push(note);
-        }
         Ok(Change { records: self.draft.records, answer: self.differences })
     }
 }

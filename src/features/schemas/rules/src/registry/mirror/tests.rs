@@ -419,10 +419,10 @@ fn a_level_that_is_changed_back_stays() {
     second.copy(&first);
     first.set_level("shared", v1::Compatibility::Full);
     first.copy(&second);
-    assert_eq!(first.last.notes, ["subject \"shared\" keeps a change of this cluster that the source lacks"]);
+    assert_eq!(Vec::from_iter(&first.last.changed_here), ["subject \"shared\""]);
     spread(&mut first, &mut second);
     assert_eq!([first.level("shared"), second.level("shared")], [v1::Compatibility::Full; 2]);
-    assert_eq!(first.last.notes, [""; 0]);
+    assert!(first.last.changed_here.is_empty());
 }
 
 #[test]
@@ -444,17 +444,47 @@ fn of_two_changes_the_later_one_wins_and_other_settings_stay() {
 }
 
 #[test]
-fn a_cluster_without_topics_of_its_own_follows_its_source() {
+fn a_cluster_without_topics_of_its_own_follows_its_source_and_the_next_one_follows_it() {
     let mut primary = Site::default();
     let mut standby = Site { now: 100, ..Default::default() };
+    standby.owners.has_times = true;
+    let (mut next, _) = Site::opposite();
     primary.register("shared", "a");
     primary.set_level("shared", v1::Compatibility::Full);
     standby.copy(&primary);
     standby.delete("shared", false);
     standby.set_level("shared", v1::Compatibility::None);
-    assert_eq!(standby.copy(&primary), 0);
-    assert_eq!(versions(&standby.registry), versions(&primary.registry));
-    assert_eq!(standby.level("shared"), v1::Compatibility::Full);
+    next.copy(&standby);
+    assert_eq!([standby.copy(&primary), next.copy(&standby)], [0; 2]);
+    for site in [&standby, &next] {
+        assert_eq!(versions(&site.registry), versions(&primary.registry));
+        assert_eq!(site.level("shared"), v1::Compatibility::Full);
+    }
+}
+
+#[test]
+fn an_old_deletion_at_the_source_spares_another_schema_with_that_id() {
+    let mut source = Site::default();
+    let id = source.register("s", "deleted");
+    source.delete("s", false);
+    source.delete("s", true);
+    source.compact();
+    let mut own = Site::default();
+    let mut earlier_source = SourceRegistry::default();
+    schema(&mut earlier_source, "s", 1, avro(id, "Imported", false));
+    converge(&mut own.registry, &earlier_source);
+    own.copy(&source);
+    assert_eq!(versions(&own.registry), [("s", 1, id, false)]);
+}
+
+#[test]
+fn the_record_of_a_time_keeps_its_format() {
+    let settings = v1::SubjectSettings { normalize: Some(true), ..Default::default() };
+    let records = vec![Key::Settings("".into()).set(&settings)];
+    let time = Registry::default().with_change_times(records, Timestamp(5)).unwrap().remove(1);
+    let hash = b"\xe3\xb0\xc4\x42\x98\xfc\x1c\x14\x9a\xfb\xf4\xc8\x99\x6f\xb9\x24";
+    assert_eq!(time.key, [&b"\0\x08\xff\xff\xff\xfe"[..], hash].concat());
+    assert_eq!(time.value.unwrap(), &b"\x08\x05"[..]);
 }
 
 /// What happens in one of two clusters that copy each other.
