@@ -9,7 +9,7 @@ const OLD: &str = r#"{"type":"record","name":"R","fields":[
 const NEW: &str = r#"{"type":"record","name":"R","fields":[{"name":"grams","type":"long"},
     {"name":"price","type":["null","int"],"aliases":["cents"]},{"name":"note","type":"string","default":"-"}]}"#;
 
-/// The key that the broker stores for a payload, without the schema's id.
+/// The key that the broker stores for a payload, without the schema's id. A Protobuf key is a message `P`.
 fn stored_key(format: SchemaFormat, schema: &str, payload: &[u8]) -> Vec<u8> {
     let mut topic = Topic::default();
     topic.register("t-key", format, schema, &[]);
@@ -17,6 +17,7 @@ fn stored_key(format: SchemaFormat, schema: &str, payload: &[u8]) -> Vec<u8> {
         subject: "t-key".into(),
         version: Some(1),
         payloads: vec![payload.to_vec().into()],
+        message: if format == Protobuf { "P".into() } else { String::new() },
         ..Default::default()
     };
     Encoder::serve(&topic.0, &topic.1, &request, &Prefix("")).unwrap().values[0][5..].to_vec()
@@ -61,7 +62,7 @@ fn equal_keys_in_avro_and_protobuf_have_one_payload() {
         assert_eq!(stored_key(Avro, map, key), b"\x04\x02a\x02\x02b\x04\0");
     }
     let file =
-        r#"syntax = "proto3"; message K { int32 id = 1; map<int32, int32> parts = 2; int32 zero = 3; }"#;
+        r#"syntax = "proto3"; message P { int32 id = 1; map<int32, int32> parts = 2; int32 zero = 3; }"#;
     let expected = b"\x08\x07\x12\x04\x08\x01\x10\0\x12\x04\x08\x02\x10\x05";
     for key in [&expected[..], b"\x18\0\x12\x04\x10\x05\x08\x02\x12\x02\x08\x01\x08\x07"] {
         assert_eq!(stored_key(Protobuf, file, key)[1..], *expected);
