@@ -3,7 +3,23 @@
 use std::collections::{HashMap, HashSet};
 
 use prost::Message;
-use prost_types::FileDescriptorSet;
+use prost_types::ServiceDescriptorProto;
+
+/// A `FileDescriptorSet` with only the services. It is decoded much faster than one with all messages and comments.
+#[derive(Message)]
+struct Files {
+    #[prost(message, repeated, tag = 1)]
+    files: Vec<File>,
+}
+
+/// A `FileDescriptorProto` with only the services.
+#[derive(Message)]
+struct File {
+    #[prost(string, tag = 2)]
+    package: String,
+    #[prost(message, repeated, tag = 6)]
+    services: Vec<ServiceDescriptorProto>,
+}
 
 /// Whether a method uses streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,10 +41,9 @@ pub struct MethodTable {
 impl MethodTable {
     /// Adds all methods of an encoded `FileDescriptorSet`.
     pub fn add_descriptors(&mut self, encoded: &[u8]) -> Result<(), prost::DecodeError> {
-        for file in FileDescriptorSet::decode(encoded)?.file {
-            let package = file.package();
+        for File { package, services } in Files::decode(encoded)?.files {
             let dot = if package.is_empty() { "" } else { "." };
-            for service in &file.service {
+            for service in &services {
                 for method in &service.method {
                     let kind = if method.client_streaming() || method.server_streaming() {
                         MethodKind::Streaming

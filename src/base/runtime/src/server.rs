@@ -19,6 +19,7 @@ mod log_limit;
 mod observer;
 mod plain;
 mod preface;
+mod reflection;
 pub(crate) mod refusals;
 mod routes;
 pub(crate) mod unread;

@@ -13,28 +13,26 @@ pub(crate) use series::{DURATION, ERRORS, OUTCOMES, REQUESTS};
 
 use crate::access::{Access, Protocol};
 use outcome::Outcome;
-use prost_types::FileDescriptorSet;
 use series::Series;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
 use thalweg_proto::ApiError;
+use thalweg_runtime::methods::MethodTable;
 use thalweg_runtime::observe::{MetricSource, Samples};
 use thalweg_types::access::Principal;
 use tokio::time::Instant;
-use tonic_prost::prost::Message;
 
 /// Stands for all unknown operations, so that a client cannot add series.
 const OTHER: &str = "other";
 
 /// The names of the public gRPC methods.
 static METHODS: LazyLock<Vec<String>> = LazyLock::new(|| {
-    let all =
-        FileDescriptorSet::decode(thalweg_proto::FILE_DESCRIPTOR_SET).expect("the descriptors are generated");
-    let public = all.file.into_iter().filter(|file| file.package() == "thalweg.v1");
-    let methods = public.flat_map(|file| file.service).flat_map(|service| service.method);
-    methods.filter_map(|method| method.name).collect()
+    let mut table = MethodTable::default();
+    table.add_descriptors(thalweg_proto::FILE_DESCRIPTOR_SET).expect("the descriptors are generated");
+    let public = table.iter().filter_map(|(path, _)| path.strip_prefix("/thalweg.v1.")?.split_once('/'));
+    public.map(|(_, method)| method.to_owned()).collect()
 });
 
 /// The series of one protocol, by operation.

@@ -9,10 +9,12 @@ use tokio_util::task::TaskTracker;
 use tonic::body::Body;
 use tonic::server::NamedService;
 use tonic_health::server::HealthReporter;
+use tonic_reflection::server::Builder;
 use tower::Service;
 
 use super::addresses::Addresses;
 use super::connection::Shared;
+use super::reflection::Described;
 use super::routes::RoutesBuilder;
 use super::unsent::ResponseLimit;
 use super::windows::Windows;
@@ -41,17 +43,7 @@ pub enum BuildError {
     /// The bytes are not a descriptor set.
     #[error("the descriptors cannot be read: {0}")]
     Descriptors(#[from] prost::DecodeError),
-    /// The reflection service does not accept the descriptors.
-    #[error("reflection cannot use the descriptors: {0}")]
-    Reflection(#[from] tonic_reflection::server::Error),
 }
-
-/// The services that [`GrpcServerBuilder::build`] adds.
-const STANDARD_SERVICES: [&str; 3] = [
-    "grpc.health.v1.Health",
-    "grpc.reflection.v1.ServerReflection",
-    "grpc.reflection.v1alpha.ServerReflection",
-];
 
 /// The result of serving and draining.
 #[must_use]
@@ -140,8 +132,9 @@ impl GrpcServerBuilder {
             for encoded in &self.descriptors {
                 methods.add_descriptors(encoded)?;
             }
-            let (v1, v1alpha) = (self.reflection().build_v1()?, self.reflection().build_v1alpha()?);
-            self = self.add(v1).add(v1alpha);
+            let described = Described { descriptors: self.descriptors.clone(), services: self.names.clone() };
+            self = self.add(described.service(Builder::build_v1));
+            self = self.add(described.service(Builder::build_v1alpha));
         }
         if let Some(name) = self.twice {
             return Err(BuildError::Twice(name));
@@ -157,22 +150,6 @@ impl GrpcServerBuilder {
             observer: None,
             response_limit: None,
         })
-    }
-
-    fn reflection(&self) -> tonic_reflection::server::Builder<'static> {
-        use tonic_reflection::server::Builder;
-        let standard = [
-            tonic_health::pb::FILE_DESCRIPTOR_SET,
-            // Each version lists the other one, and tools describe every service that is listed.
-            tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
-            tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,
-            // Tools need these to show the details of errors.
-            tonic_types::pb::FILE_DESCRIPTOR_SET,
-        ];
-        let sets = self.descriptors.iter().copied().chain(standard);
-        let builder = sets.fold(Builder::configure(), Builder::register_encoded_file_descriptor_set);
-        // The descriptors also have the services of other ports.
-        self.names.iter().copied().chain(STANDARD_SERVICES).fold(builder, Builder::with_service_name)
     }
 }
 
