@@ -293,6 +293,9 @@ fn all_state_returns_from_tiered_storage() {
     parts.iter().for_each(|file| fs::rename(file, file.with_extension("hidden")).unwrap());
     dev.command("cluster store restore --all").run().refused(&["state is lost", "--allow-missing"]);
     parts.iter().for_each(|file| fs::rename(file.with_extension("hidden"), file).unwrap());
+    dev.command("cluster store restore --all --offsets-before -1h")
+        .run()
+        .refused(&["the oldest usable ones"]);
     dev.ok("cluster store restore --all");
     assert!(dev.ok("queue describe unused").contains("header.kind=other"));
     check_restored(dev, "t", &saved);
@@ -335,6 +338,7 @@ fn a_queue_repeats_the_jobs_whose_output_tiered_storage_may_lack() {
     let restore = "cluster store restore --all --allow-missing";
     let planned = dev.ok(&format!("{restore} --dry-run --offsets-before {earlier}"));
     assert!(planned.contains("the queue reused, because"), "{planned}");
+    assert!(dev.ok(&format!("{restore} --dry-run")).contains("a time before that): reused"));
     let warnings = dev.command(restore).run().ok().stderr;
     assert!(warnings.contains("the queue q goes back"), "{warnings}");
     dev.ok("queue configure changed --filter value=first");

@@ -63,6 +63,9 @@ fn a_queue_that_reads_other_topics_keeps_its_settings_and_its_progress_there() {
     dev.ok("queue configure q --deliveries 7");
     let settings = dev.json("queue describe q")["settings"].clone();
     dev.ok("topic delete jobs --purge");
+    dev.ok("queue configure q --filter value=once");
+    dev.command("backup restore jobs").run().refused(&["the queue q", "saved with no filter"]);
+    dev.ok("queue configure q --unset share.filter");
     dev.ok("backup restore jobs");
     assert_eq!(dev.json("queue describe q")["settings"], settings);
     assert_eq!(dev.ok("queue work q jobs other --until-end -j 1"), numbers(3..5));

@@ -184,7 +184,8 @@ fn a_restore_keeps_present_filters_and_gives_a_deleted_group_its_own() {
     let refused = new.cli(&["cluster", "store", "restore", "t"]).run();
     assert!(refused.code != 0 && refused.stderr.contains("here without one"), "{}", refused.stderr);
     new.ok("group configure kept --filter value=new");
-    new.ok("cluster store restore t");
+    new.command("cluster store restore t --dry-run").run().refused(&["the group kept was saved with"]);
+    new.ok("cluster store restore t --allow-missing");
     assert_eq!(new.json("group configure kept")["filter"], "value=new");
     assert_eq!(new.json("group configure deleted")["filter"], "value=deleted");
 

@@ -62,7 +62,8 @@ pub struct StoreRestoreArgs {
     /// Leave out the offsets of groups that you may not read, instead of failing
     #[arg(long, env = "THALWEG_SKIP_DENIED_GROUPS", value_parser = FalseyValueParser::new())]
     pub skip_denied_groups: bool,
-    /// Restore a topic although some of its objects cannot be read. Readers stop at these
+    /// Restore although objects, an earlier filter or an earlier state are missing. Readers stop at missing objects,
+    /// and queues whose filter may not fit their jobs are paused
     #[arg(long, env = "THALWEG_ALLOW_MISSING", value_parser = FalseyValueParser::new())]
     pub allow_missing: bool,
     /// Restore a topic although all records exceed its retention, and expire at once
@@ -71,7 +72,7 @@ pub struct StoreRestoreArgs {
     /// Take the last saved offsets. Groups repeat less work, but do not write their lost output again
     #[arg(long, env = "THALWEG_NEWEST_OFFSETS", value_parser = FalseyValueParser::new())]
     pub newest_offsets: bool,
-    /// Take offsets of groups that were saved before this time: RFC 3339, or relative ("-2h" is two hours ago)
+    /// Take offsets, queues and delayed records that were saved before this time: RFC 3339, or relative ("-2h" is two hours ago)
     #[arg(
         long,
         env = "THALWEG_OFFSETS_BEFORE",

@@ -13,6 +13,9 @@ pub struct SavedGroup {
     pub id: String,
     /// Its filter, which can be empty.
     pub filter: String,
+    /// Whether it had committed offsets when it got this filter. An import ignores this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_changed_filter: bool,
     /// Empty if the group has a filter, and has not read any topic yet.
     pub offsets: Vec<SavedOffset>,
 }

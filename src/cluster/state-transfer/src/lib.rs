@@ -166,6 +166,15 @@ pub trait ChosenReaders: Sync {
     fn has_unstarted_group(&self, _id: &str) -> bool {
         false
     }
+
+    /// Whether the check goes on although a queue keeps settings of this cluster that do not fit its saved jobs. The
+    /// import then pauses the queue. `conflict` has the difference and its remedy.
+    fn accepts_pause(&self, _queue: &QueueOutline, _conflict: &str) -> bool {
+        false
+    }
+
+    /// Called for each part with delayed records of a topic. `topic` is its [`TopicCopy::id`].
+    fn note_delayed(&self, _topic: TopicId) {}
 }
 
 /// The facts about a queue that one of its parts has, in the topics of an import.
@@ -173,6 +182,8 @@ pub trait ChosenReaders: Sync {
 pub struct QueueOutline {
     /// The queue's id.
     pub id: String,
+    /// The topics that it reads, each by its [`TopicCopy::id`].
+    pub topics: Vec<TopicId>,
     /// Its filter, which can be empty.
     pub filter: String,
     /// Whether it has begun to read.

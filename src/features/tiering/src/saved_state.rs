@@ -3,14 +3,14 @@
 
 use crate::{Tiering, api_error};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use thalweg_cluster_logs::local::partitions::BrokerTier;
 use thalweg_object_store::offsets_plan::ChosenStates;
 use thalweg_object_store::state::SavedState;
 use thalweg_proto::ApiError;
 use thalweg_state_transfer::{ChosenReaders, Import, Mode, QueueOutline, StateKind, TopicCopy};
-use thalweg_types::ErrorCode;
+use thalweg_types::{ErrorCode, TopicId};
 
 /// The errors of a reader whose id is taken, or whose shard is full.
 const CONFLICTS: [ErrorCode; 3] =
@@ -52,6 +52,11 @@ pub(crate) struct PlannedQueue {
 }
 
 impl PlannedQueue {
+    /// Whether it continues from a covered state, whose settings it then gets.
+    pub fn resumes(&self) -> bool {
+        self.resumed_filter.is_some()
+    }
+
     /// Whether it begins again, and its last filter can skip jobs that it has run before.
     pub fn lacks_earlier_filter(&self) -> bool {
         self.resumed_filter.is_none() && self.has_changed_filter
@@ -77,17 +82,27 @@ impl PlannedQueue {
     }
 }
 
-/// Notes the queues that `readers` chooses, and lets none of them be imported.
-struct QueuePlanner<'a> {
-    readers: &'a dyn ChosenReaders,
-    queues: Mutex<BTreeMap<String, PlannedQueue>>,
+/// The contents of the chosen states.
+#[derive(Default)]
+pub(crate) struct Survey {
+    /// The queues that return, by their ids.
+    pub queues: BTreeMap<String, PlannedQueue>,
+    /// The restored topics that have such a queue, or delayed records.
+    pub topics: BTreeSet<TopicId>,
 }
 
-impl ChosenReaders for QueuePlanner<'_> {
+/// Notes the queues that `readers` chooses, and lets none of them be imported.
+struct Surveyor<'a> {
+    readers: &'a dyn ChosenReaders,
+    survey: Mutex<Survey>,
+}
+
+impl ChosenReaders for Surveyor<'_> {
     fn has_queue(&self, queue: &QueueOutline) -> Result<bool, ApiError> {
         if self.readers.has_queue(queue)? {
-            let mut queues = self.queues.lock();
-            let planned = queues.entry(queue.id.clone()).or_default();
+            let mut survey = self.survey.lock();
+            survey.topics.extend(&queue.topics);
+            let planned = survey.queues.entry(queue.id.clone()).or_default();
             if queue.is_ahead {
                 planned.last_filter = Some(queue.filter.clone());
                 planned.has_changed_filter |= queue.has_changed_filter;
@@ -96,6 +111,10 @@ impl ChosenReaders for QueuePlanner<'_> {
             }
         }
         Ok(false)
+    }
+
+    fn note_delayed(&self, topic: TopicId) {
+        self.survey.lock().topics.insert(topic);
     }
 }
 
@@ -106,13 +125,26 @@ pub(crate) fn shown_filter(filter: &str) -> String {
 
 type Choice = fn(&ChosenStates) -> Option<&Arc<SavedState>>;
 
+/// The newest state, if the covered one is an earlier one.
+fn passed_over(states: &ChosenStates) -> Option<&Arc<SavedState>> {
+    let covered = states.covered.as_ref()?;
+    states.newest.as_ref().filter(|newest| !Arc::ptr_eq(newest, covered))
+}
+
 impl StateImport<'_> {
-    /// The queues that [`run`](Self::run) imports, by their ids. Changes nothing.
-    pub async fn plan_queues(&self) -> Result<BTreeMap<String, PlannedQueue>, ApiError> {
-        let planner = QueuePlanner { readers: self.readers, queues: Mutex::default() };
-        let import = StateImport { targets: self.targets.clone(), readers: &planner, ..*self };
-        import.run(StateKind::Queues).await?;
-        Ok(std::mem::take(&mut *planner.queues.lock()))
+    /// Reads what the chosen states have of these kinds. Changes nothing.
+    pub async fn survey(&self, kinds: &[StateKind]) -> Result<Survey, ApiError> {
+        let surveyor = Surveyor { readers: self.readers, survey: Mutex::default() };
+        let import =
+            StateImport { targets: self.targets.clone(), readers: &surveyor, mode: Mode::Check, ..*self };
+        for kind in kinds {
+            import.run(*kind).await?;
+            // The delayed records that only a later state has are lost.
+            if *kind == StateKind::DelayedRecords && !self.takes_newest {
+                import.import_chosen(*kind, passed_over, true).await?;
+            }
+        }
+        Ok(std::mem::take(&mut *surveyor.survey.lock()))
     }
 
     /// Imports one kind of state.

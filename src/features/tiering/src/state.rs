@@ -179,6 +179,7 @@ impl StateSaver {
         let Exported { id, folder, topics, objects, by_hash } = exported;
         let mut checkpoint = checkpoint.clone();
         checkpoint.topics.iter_mut().for_each(|topic| topic.groups.clear());
+        checkpoint.filters.clear();
         let new = SavedState { checkpoint, topics: topics.into_iter().collect(), objects };
         let is_same = |(id, last): &(CheckpointId, SavedState)| {
             folder.states().next() == Some(*id)

@@ -5,13 +5,13 @@
 
 use crate::TierError;
 use crate::encoding::{MAX_BYTES, SEAL_BYTES, get_checked, put_checked};
-use crate::topics::SavedGroups;
+use crate::topics::{SavedGroups, filter_of};
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use object_store::ObjectStore;
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use thalweg_types::{LeaderEpoch, MetadataVersion, Offset, Timestamp, TopicId, TopicName};
 
 /// This many of the newest checkpoints are all kept. Half as many are kept for each doubling of the age.
@@ -37,6 +37,19 @@ pub struct Checkpoint {
     /// Whether the descriptions of topics could not be replaced, so that their offsets are older than these.
     #[serde(default)]
     pub has_stale_descriptions: bool,
+    /// The filters of the groups that have one, by their ids. This includes groups that have not read any topic yet.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub filters: BTreeMap<String, GroupFilter>,
+}
+
+/// The filter of a group in a [`Checkpoint`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupFilter {
+    /// The filter. Empty: the group has none.
+    pub text: String,
+    /// Whether the group may have read records with an earlier filter.
+    #[serde(default)]
+    pub is_changed: bool,
 }
 
 /// A topic that the store or a broker has, but the metadata has lost.
@@ -130,6 +143,19 @@ impl Checkpoint {
             && self.deleted_topics == other.deleted_topics
             && self.lost_topics == other.lost_topics
             && self.has_stale_descriptions == other.has_stale_descriptions
+            && self.filters == other.filters
+    }
+
+    /// The filters of all its groups, also the empty ones.
+    pub(crate) fn all_filters(&self) -> BTreeMap<String, GroupFilter> {
+        let mut filters = self.filters.clone();
+        for (id, offsets) in self.topics.iter().flat_map(|topic| &topic.groups) {
+            let text = filter_of(offsets).unwrap_or_default();
+            filters
+                .entry(id.clone())
+                .or_insert_with(|| GroupFilter { text: text.to_owned(), is_changed: false });
+        }
+        filters
     }
 
     /// The topics that upload their new records.

@@ -27,7 +27,8 @@ impl TopicState for MemoryGroups {
                 if cut.has_reader(&id)? {
                     let read = || Ok(offsets.into_iter().filter_map(saved_offset).collect());
                     let offsets = self.serve(&id, read).await?;
-                    parts.send(encode_part(&vec![SavedGroup { id, filter: String::new(), offsets }])).await;
+                    let saved = SavedGroup { id, filter: String::new(), has_changed_filter: false, offsets };
+                    parts.send(encode_part(&vec![saved])).await;
                 }
             }
             Ok(())

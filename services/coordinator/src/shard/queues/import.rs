@@ -39,6 +39,10 @@ impl Shard {
             None => return Ok(QueueReply::default()),
         };
         if request.validate_only {
+            // This comes last, because a restore can accept it. The import then pauses the queue.
+            if let Some(entry) = self.queues.all.get(cx.id) {
+                entry.queue.check_kept_settings(&import)?;
+            }
             return Ok(QueueReply::default());
         }
         self.open_queue(&[], client, cx)?;

@@ -63,7 +63,13 @@ impl TopicState for DelayedState {
         Box::pin(async move {
             let mut request = ImportInShardRequest::decode(part).map_err(malformed_part)?;
             let topic = import.topics.iter().find(|topic| topic.source_id.0 == *request.topic_id);
-            let (Some(topic), Mode::Apply) = (topic, import.mode) else { return Ok(()) };
+            let Some(topic) = topic else { return Ok(()) };
+            if let Some(readers) = import.readers {
+                readers.note_delayed(topic.id);
+            }
+            if import.mode == Mode::Check {
+                return Ok(());
+            }
             request.topic_id = topic.id.0.to_vec().into();
             send(&self.0, topic, request).await
         })

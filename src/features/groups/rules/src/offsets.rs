@@ -101,7 +101,8 @@ impl Group {
         if let Some(at) = self.pending.first_open() {
             return Err(unstable(at));
         }
-        Ok(vec![Change::Group(Some(GroupValue { filter, ..self.value() }))])
+        let has_changed_filter = !self.offsets.is_empty();
+        Ok(vec![Change::Group(Some(GroupValue { filter, has_changed_filter, ..self.value() }))])
     }
 
     /// Checks whether the caller may read committed offsets. Callers that are not members always may. A

@@ -77,6 +77,9 @@ pub struct GroupValue {
     /// See [`Group::filter`](super::state::Group::filter).
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub filter: String,
+    /// See [`Group::has_changed_filter`](super::state::Group::has_changed_filter).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_changed_filter: bool,
 }
 
 /// A member and its subscription.

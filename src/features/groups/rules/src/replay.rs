@@ -40,6 +40,7 @@ impl Group {
                 self.topics_hash = value.topics_hash;
                 self.empty_since = value.empty_since;
                 self.filter.clone_from(&value.filter);
+                self.has_changed_filter = value.has_changed_filter;
             }
             // Separate records have deleted the members and offsets. Any that still exist in a compacted log
             // were written later.
@@ -50,6 +51,7 @@ impl Group {
                 self.topics_hash = 0;
                 self.empty_since = None;
                 self.filter.clear();
+                self.has_changed_filter = false;
             }
             Change::Classic(generation) => self.classic.clone_from(generation),
             Change::Member(id, Some(value)) => self.put_member(id, value),
@@ -125,6 +127,7 @@ impl Group {
             topics_hash: self.topics_hash,
             empty_since: self.empty_since,
             filter: self.filter.clone(),
+            has_changed_filter: self.has_changed_filter,
         }
     }
 

@@ -42,6 +42,8 @@ pub struct Group {
     pub empty_since: Option<Timestamp>,
     /// The filter that brokers apply to the records of all members. Empty: there is none.
     pub filter: String,
+    /// Whether the group had committed offsets when it got this filter, so that it may have read with another one.
+    pub has_changed_filter: bool,
     /// The last stored generation of members with Kafka's classic protocol. `None` if there are none.
     pub classic: Option<Arc<Generation>>,
     /// Only used while a compacted log is replayed: the current partitions of members whose own record comes

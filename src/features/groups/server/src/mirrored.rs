@@ -125,7 +125,7 @@ impl<'a> MirroredGroups<'a> {
 
 impl Replacement for MirroredGroups<'_> {
     fn add(&mut self, part: Bytes) -> Result<(), ApiError> {
-        for SavedGroup { id, filter, offsets } in decode_part::<Vec<SavedGroup>>(&part)? {
+        for SavedGroup { id, filter, offsets, .. } in decode_part::<Vec<SavedGroup>>(&part)? {
             if offsets.is_empty() && !self.mirrored.is_whole {
                 continue;
             }

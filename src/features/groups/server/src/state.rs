@@ -34,6 +34,7 @@ impl TopicState for Groups {
                     let with = |offsets: &[SavedOffset]| SavedGroup {
                         id: id.to_string(),
                         filter: group.filter.clone(),
+                        has_changed_filter: group.has_changed_filter,
                         offsets: offsets.to_vec(),
                     };
                     let offsets = offsets_in(&group, &topics);
@@ -99,11 +100,7 @@ async fn import_group(groups: &Groups, saved: &SavedGroup, import: Import<'_>) -
         return Ok(());
     }
     let committed = match import.mode {
-        // The coordinator still checks that the id is free, or that of a group.
-        Mode::Check => {
-            let request = commit_request(&saved.id, &[]);
-            call::restore(groups, &caller(), request, None, MirroredOffsets::Unspecified).await.map(drop)
-        }
+        Mode::Check => check(groups, saved, import.topics).await,
         Mode::Apply if offsets.is_empty() => restore(groups, saved, &[]).await.map(drop),
         Mode::Apply if import.is_in_use => commit_if_unread(groups, saved, &offsets).await,
         Mode::Apply => restore_all(groups, saved, &offsets).await,
@@ -116,6 +113,36 @@ async fn import_group(groups: &Groups, saved: &SavedGroup, import: Import<'_>) -
         let message = format!("the group {} cannot get its offsets: {cause}", saved.id);
         ApiError::new(error.code, message).with_field("without_groups")
     })
+}
+
+/// Checks that the id is free or that of a group, and that the group would read the topics with its saved filter.
+async fn check(groups: &Groups, saved: &SavedGroup, topics: &[TopicCopy]) -> Result<(), ApiError> {
+    let request = commit_request(&saved.id, &[]);
+    drop(call::restore(groups, &caller(), request, None, MirroredOffsets::Unspecified).await?);
+    // The group does not read a copy under another name until a consumer asks for that.
+    let returns = |topic: &TopicCopy| {
+        topic.name == topic.source_name && saved.offsets.iter().any(|one| one.topic == topic.source_id)
+    };
+    if !topics.iter().any(returns) {
+        return Ok(());
+    }
+    let request = v1::ConfigureGroupRequest { group_id: saved.id.clone(), filter: None };
+    let present = match groups.configure_group(&caller(), request).await {
+        Ok((present, _)) => present,
+        Err(error) if error.code == ErrorCode::UnknownGroup => return Ok(()),
+        Err(error) => return Err(error),
+    };
+    let image = groups.context.metadata.snapshot();
+    let is_in_use = |name: &str| image.topic(name).is_some_and(|topic| !topic.awaits_restored_offsets());
+    if present.filter == saved.filter || !present.offsets.iter().any(|one| is_in_use(&one.topic)) {
+        return Ok(());
+    }
+    let message = format!(
+        "it was saved with the filter {:?}, and reads other topics here with the filter {:?}; give it the saved one \
+         with `thalweg group configure`, or delete it",
+        saved.filter, present.filter
+    );
+    Err(ApiError::new(ErrorCode::PolicyViolation, message))
 }
 
 /// An offset that is refused keeps no other from its import.

@@ -59,6 +59,14 @@ fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
     };
 }
 
+/// A queue's filter in a message.
+fn shown_filter(settings: &Settings) -> String {
+    match settings.filter.as_deref() {
+        Some(filter) => format!("the filter {filter:?}"),
+        None => "no filter".to_owned(),
+    }
+}
+
 impl SavedQueue {
     /// Applies a record of the log.
     pub fn replay(&mut self, change: QueueChange) {
@@ -225,7 +233,7 @@ impl Queue {
     /// partitions that it may add.
     ///
     /// A queue that serves other topics keeps its settings. Otherwise it gets the saved ones, and a pause stays. If it
-    /// begins again without the filter of its first jobs, it is paused, so that an operator can choose the filter.
+    /// would not treat the imported jobs as the saved queue did, it is paused, so that an operator can decide.
     ///
     /// Errors: `POLICY_VIOLATION`.
     pub fn imported_value(
@@ -236,10 +244,47 @@ impl Queue {
     ) -> Result<QueueValue, Refusal> {
         let takes_settings = is_new || self.takes_saved_settings(import);
         let mut value = self.value_with(import, takes_settings, room)?;
-        if self.settings.is_paused || (takes_settings && import.lacks_earlier_filter()) {
+        let skips_jobs = import.lacks_earlier_filter() && !self.resumes_earlier(import);
+        let has_conflict = !is_new && self.check_kept_settings(import).is_err();
+        if self.settings.is_paused || skips_jobs || has_conflict {
             value.overrides.insert(PAUSED.to_owned(), true.to_string());
         }
         Ok(value)
+    }
+
+    /// Checks that a queue which keeps its settings selects the same jobs as the saved one, and honours its pause.
+    ///
+    /// Errors: `POLICY_VIOLATION`, with the field [`FILTER`] or [`PAUSED`].
+    pub fn check_kept_settings(&self, import: &QueueImport) -> Result<(), Refusal> {
+        let Some(saved) = &import.saved.value else { return Ok(()) };
+        // In a topic that has stayed, the present settings are later ones of the same queue.
+        if import.read_topics().all(ImportedTopic::is_itself)
+            || self.takes_saved_settings(import)
+            || self.resumes_earlier(import)
+        {
+            return Ok(());
+        }
+        let saved = Settings::of(&saved.overrides, saved.is_from_kafka);
+        if saved.filter != self.settings.filter {
+            let message = format!(
+                "it was saved with {}, and reads other topics here with {}; give it the saved filter with `thalweg \
+                 queue configure`, or delete it",
+                shown_filter(&saved),
+                shown_filter(&self.settings)
+            );
+            return Err(Refusal::field(ErrorCode::PolicyViolation, FILTER, message));
+        }
+        if saved.is_paused && !self.settings.is_paused {
+            let message = "it was paused when it was saved, and reads other topics here; run `thalweg queue pause`, or \
+                delete it";
+            return Err(Refusal::field(ErrorCode::PolicyViolation, PAUSED, message));
+        }
+        Ok(())
+    }
+
+    /// Whether the queue has an earlier state than the import. The jobs that run again need the settings of that state.
+    fn resumes_earlier(&self, import: &QueueImport) -> bool {
+        import.is_ahead && import.topics.values().any(|topic| self.has_state_of(topic.id))
     }
 
     /// The queue's value with the topics of an import, and perhaps with its settings.
@@ -292,8 +337,7 @@ impl Queue {
 
     fn takes_saved_settings(&self, import: &QueueImport) -> bool {
         let Some(topic) = import.read_topics().next() else { return false };
-        // The jobs that run again need the filter that belongs to the earlier state.
-        if import.is_ahead && import.topics.values().any(|topic| self.has_state_of(topic.id)) {
+        if self.resumes_earlier(import) {
             return false;
         }
         if topic.is_itself() {

@@ -16,6 +16,7 @@ use thalweg_state_transfer::{
 };
 use thalweg_types::group::GroupId;
 use thalweg_types::internal_topics::OFFSETS_TOPIC;
+use thalweg_types::queue::settings::{FILTER, PAUSED};
 use thalweg_types::{ErrorCode, PartitionId, TopicId, TopicName};
 use tonic_prost::prost::Message;
 
@@ -65,14 +66,21 @@ impl TopicState for Queues {
                     is_ahead: import.is_ahead,
                     ..ImportQueue::default()
                 };
-                self.ask(&caller(), id.as_str(), Step::Import(request)).await.map_err(|error| {
-                    let cause = match error.code {
-                        ErrorCode::WrongGroupKind => "its id is a consumer group here; delete that group",
-                        _ => error.message.as_str(),
-                    };
-                    let message = format!("the queue {id} cannot get its state: {cause}");
-                    ApiError::new(error.code, message).with_field("without_groups")
-                })?;
+                let Err(error) = self.ask(&caller(), id.as_str(), Step::Import(request)).await else {
+                    continue;
+                };
+                if matches!(error.field.as_deref(), Some(FILTER | PAUSED))
+                    && let Some(readers) = import.readers
+                    && readers.accepts_pause(&outline, &error.message)
+                {
+                    continue;
+                }
+                let cause = match error.code {
+                    ErrorCode::WrongGroupKind => "its id is a consumer group here; delete that group",
+                    _ => error.message.as_str(),
+                };
+                let message = format!("the queue {id} cannot get its state: {cause}");
+                return Err(ApiError::new(error.code, message).with_field("without_groups"));
             }
             Ok(())
         })
@@ -131,8 +139,10 @@ pub(crate) async fn load(
 
 fn outline_of(id: &GroupId, saved: &SavedQueue, import: Import<'_>) -> QueueOutline {
     let cursors = saved.cursors_in(&source_names(import.topics));
+    let read = import.topics.iter().filter(|topic| saved.reads(topic.source_id, &topic.source_name));
     QueueOutline {
         id: id.to_string(),
+        topics: read.map(|topic| topic.id).collect(),
         filter: saved.filter().unwrap_or_default().to_owned(),
         has_begun: !cursors.is_empty(),
         has_changed_filter: cursors.iter().any(Cursor::has_changed_filter),

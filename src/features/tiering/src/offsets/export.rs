@@ -7,6 +7,7 @@ use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_metadata::{MetadataImage, TopicImage};
+use thalweg_object_store::checkpoint::GroupFilter;
 use thalweg_object_store::topics::{SavedGroups, SavedOffset};
 use thalweg_proto::ApiError;
 use thalweg_state_transfer::{LiveCut, Parts, SavedGroup, StateKind, TopicCopy, decode_part};
@@ -18,7 +19,7 @@ use thalweg_types::{ErrorCode, PartitionId, TopicId};
 pub(crate) struct LiveOffsets {
     pub topics: BTreeMap<TopicId, SavedGroups>,
     /// The filters of those groups, which can be empty, and of the groups that have nothing else.
-    pub filters: BTreeMap<String, String>,
+    pub filters: BTreeMap<String, GroupFilter>,
     /// The groups that have only a filter, by their ids.
     pub unstarted: BTreeMap<String, SavedGroup>,
     /// The partitions of `__consumer_offsets` whose groups are missing, with the causes.
@@ -63,7 +64,8 @@ impl LiveOffsets {
     }
 
     fn add(&mut self, group: SavedGroup, image: &MetadataImage) {
-        self.filters.insert(group.id.clone(), group.filter.clone());
+        let filter = GroupFilter { text: group.filter.clone(), is_changed: group.has_changed_filter };
+        self.filters.insert(group.id.clone(), filter);
         if group.offsets.is_empty() {
             self.unstarted.insert(group.id.clone(), group);
             return;

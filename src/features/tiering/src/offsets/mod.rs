@@ -65,10 +65,15 @@ pub(crate) async fn apply(
 }
 
 /// The groups whose ids a queue has. Changes nothing, and leaves other failures to [`apply`].
-pub(crate) async fn conflicts(tiering: &Tiering, topic: TopicCopy, offsets: &TopicOffsets) -> Vec<ApiError> {
+pub(crate) async fn conflicts(
+    tiering: &Tiering,
+    topic: TopicCopy,
+    offsets: &TopicOffsets,
+) -> BTreeMap<String, ApiError> {
     let topics = [topic];
-    let failed = import(tiering, &topics[0], offsets, Import::of(&topics, Mode::Check)).await;
-    failed.into_values().filter(|error| error.code == ErrorCode::WrongGroupKind).collect()
+    let mut failed = import(tiering, &topics[0], offsets, Import::of(&topics, Mode::Check)).await;
+    failed.retain(|_, error| error.code == ErrorCode::WrongGroupKind);
+    failed
 }
 
 /// Imports the planned offsets and filters of all groups in a topic, and returns the groups that have failed.
@@ -90,6 +95,7 @@ async fn import(
         let part = encode_part(&vec![SavedGroup {
             id: id.clone(),
             filter: planned.filter().to_owned(),
+            has_changed_filter: false,
             offsets: offsets.collect(),
         }]);
         imports.push(async move { (id, tiering.states.of(StateKind::Groups).import(part, import).await) });

@@ -141,7 +141,7 @@ async fn import_lost(
         skips_conflicts: true,
     };
     import.run(StateKind::Groups).await?;
-    for (id, queue) in import.plan_queues().await? {
+    for (id, queue) in import.survey(&[StateKind::Queues]).await?.queues {
         if let Some(warning) = queue.warning(&id) {
             tracing::warn!("unless it has kept its state, {warning}");
         }
@@ -199,6 +199,10 @@ async fn commit_lost(
         let repeated = planned.repeated;
         if let Some(later_filter) = &planned.later_filter {
             tracing::warn!(%group, %topic, later_filter, "a group goes back to offsets from before its last filter");
+        }
+        if planned.lacks_earlier_filter {
+            let filter = planned.filter();
+            tracing::warn!(%group, %topic, filter, "a group begins again, and may skip records that it read with an earlier filter");
         }
         match failed.get(group) {
             Some(error) => tracing::error!(%group, %topic, %error, "a group cannot get its saved offsets"),

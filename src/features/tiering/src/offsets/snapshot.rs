@@ -44,7 +44,8 @@ impl Snapshot {
         }
         let image = tiering.local.context.metadata.snapshot();
         let ends = read_ends(tiering, &image).await;
-        let LiveOffsets { topics: mut offsets, failed_shards: mut gaps, .. } = offsets;
+        let LiveOffsets { topics: mut offsets, failed_shards: mut gaps, mut filters, .. } = offsets;
+        filters.retain(|_, filter| !filter.text.is_empty());
         for shard in image.unreliable_offset_shards(before) {
             gaps.insert(shard, ApiError::new(ErrorCode::CoordinatorNotAvailable, "it may have lost records"));
         }
@@ -60,6 +61,7 @@ impl Snapshot {
             deleted_topics,
             lost_topics: remains.lost_in(&image),
             has_stale_descriptions: false,
+            filters,
         };
         let mut snapshot = Snapshot { image: Arc::clone(&image), checkpoint, before: before.clone(), gaps };
         for topic in image.topics().filter(|topic| topic.uses_tier()) {

@@ -63,11 +63,11 @@ impl Restore<'_> {
             let checked = self.protect(topic, Mode::Check).await;
             topic.refusals.extend(checked.err());
         }
-        self.progress.begin("reading the saved queues", 0);
-        self.plan_queues(&mut plan).await?;
-        self.compare_groups(&image, &mut plan.topics).await;
         self.progress.begin("checking queues and delayed records", 0);
-        self.import_state(&plan.topics, &PROGRESS, Mode::Check).await?;
+        let survey = self.state_import(&plan.topics, false, self, Mode::Check).survey(&PROGRESS).await?;
+        self.check_state_times(&mut plan, &survey.topics);
+        self.plan_queues(&mut plan, &survey.queues).await?;
+        self.compare_groups(&image, &mut plan).await;
         if !self.request.without_schemas {
             self.progress.begin("checking schemas", 0);
             plan.schemas = self.import_stored(&plan.topics, Mode::Check).await?;
@@ -119,7 +119,6 @@ impl Restore<'_> {
         let states = states.await.map_err(api_error)?;
         let mut has_groups = false;
         let mut without_state = BTreeSet::new();
-        let mut begins_again = false;
         for ((topic, offsets), states) in topics.into_iter().zip(planned.topics).zip(states) {
             if states.newest.is_none() && topic.stage != Stage::Finished {
                 without_state.insert(topic.source.saved.name.clone());
@@ -139,13 +138,6 @@ impl Restore<'_> {
             topic.states = states;
             has_groups |= topic.stage != Stage::Finished && !offsets.groups.is_empty();
             topic.offsets = offsets;
-            topic.warnings.extend(self.warning_of_state(topic));
-            begins_again |= topic.states.covered.is_none() && self.progress_may_go_back(topic);
-        }
-        if begins_again {
-            let text = "the store lacks records from before each saved state, so queues run all jobs again, and \
-                delayed records that were delivered, but not uploaded, are lost";
-            plan.warnings.push(text.to_owned());
         }
         if !without_state.is_empty() {
             plan.not_restored.push(format!(

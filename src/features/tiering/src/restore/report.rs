@@ -50,6 +50,11 @@ fn topic(plan: &TopicPlan, is_folder_shared: bool) -> v1::RestoreStoredTopicResp
         let warning = "its groups can be ahead of their restored output, also if they use transactions";
         warnings.push(warning.to_owned());
     }
+    if plan.offsets.lacks_earlier_offsets && !groups.is_empty() {
+        let warning =
+            "the store has no offsets from before --offsets-before, so its groups begin at the first record";
+        warnings.push(warning.to_owned());
+    }
     v1::RestoreStoredTopicResponse {
         name: plan.name.to_string(),
         cluster_id: plan.source.owner.clone(),

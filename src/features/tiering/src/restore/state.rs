@@ -1,18 +1,18 @@
 //! Lets the features import the saved state of restored topics.
 
 use super::Restore;
+use super::plan::RestorePlan;
 use super::queues::RestoredQueues;
 use super::topic::{Stage, TopicPlan};
 use crate::saved_state::{StateImport, StateTarget};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use thalweg_object_store::Manifest;
-use thalweg_object_store::state::PartsObject;
 use thalweg_proto::ApiError;
 use thalweg_state_transfer::{
     ChosenReaders, Import, Mode, Requester, RestoredSchemas, StateKind, StoredCut, TopicCopy,
 };
-use thalweg_types::Timestamp;
+use thalweg_types::{ErrorCode, TopicId};
 
 /// The time limit for checking or restoring the schemas.
 const SCHEMAS_TIME: Duration = Duration::from_secs(120);
@@ -30,7 +30,7 @@ impl Restore<'_> {
     ) -> Result<(), ApiError> {
         // The cluster's other deny rules return with all topics, also if each was restored by its name before.
         let is_for_all = self.request.all && kinds == [StateKind::DenyRules];
-        let readers = RestoredQueues { restore: self, topics };
+        let readers = RestoredQueues::new(self, topics);
         let import = self.state_import(topics, is_for_all, &readers, mode);
         for kind in kinds {
             import.run(*kind).await?;
@@ -83,35 +83,86 @@ impl Restore<'_> {
         Ok(requester.schemas.into_inner().unwrap_or_default())
     }
 
-    /// Whether the topic gets queues or delayed records, and these may be older than the newest state.
-    pub(super) fn progress_may_go_back(&self, topic: &TopicPlan) -> bool {
-        if topic.stage == Stage::Finished || topic.is_own() || self.request.newest_offsets {
-            return false;
+    /// Compares the time of each topic's state with that of its records and its groups, and with the requested one.
+    /// `with_progress` has the topics that have queues or delayed records.
+    pub(super) fn check_state_times(&self, plan: &mut RestorePlan, with_progress: &BTreeSet<TopicId>) {
+        if self.request.newest_offsets {
+            return;
         }
-        let has_progress = |object: &PartsObject| PROGRESS.iter().any(|kind| kind.name() == object.kind);
-        topic.states.newest.as_ref().is_some_and(|newest| newest.objects.iter().any(has_progress))
+        let mut begins_again = false;
+        for topic in plan.topics.iter_mut().filter(|topic| topic.stage != Stage::Finished && !topic.is_own())
+        {
+            let has_progress = with_progress.contains(&topic.id);
+            begins_again |= has_progress && topic.states.covered.is_none();
+            let Some(oldest) = self.too_late_state(topic) else {
+                if has_progress {
+                    topic.warnings.extend(self.warning_of_state(topic));
+                }
+                continue;
+            };
+            let lack = format!(
+                "the store has no queues and delayed records from before --offsets-before; the oldest usable ones are \
+                 from {oldest}"
+            );
+            if !has_progress {
+                plan.not_restored.push(format!(
+                    "the queues and delayed records of {} that were removed before {oldest}, if it had any",
+                    topic.name
+                ));
+            } else if self.request.allow_missing {
+                topic.warnings.push(lack);
+            } else {
+                let message = format!(
+                    "{lack}. Choose a later time, or restore a backup; or pass --allow-missing to move only the groups \
+                     back that far"
+                );
+                topic.refusals.push(ApiError::new(ErrorCode::PolicyViolation, message));
+            }
+        }
+        if begins_again {
+            let text = "the store lacks records from before each saved state, so queues run all jobs again, and \
+                delayed records that were delivered, but not uploaded, are lost";
+            plan.warnings.push(text.to_owned());
+        }
     }
 
-    /// Says so if the topic's covered state does not fit its records, or the offsets of its groups.
-    pub(super) fn warning_of_state(&self, topic: &TopicPlan) -> Option<String> {
-        if topic.stage == Stage::Finished || topic.is_own() {
+    /// The time of the topic's state as RFC 3339, if it is not before the requested time.
+    fn too_late_state(&self, topic: &TopicPlan) -> Option<String> {
+        let before = self.request.offsets_before_ms?;
+        let state = topic.states.covered.as_ref().or(topic.states.newest.as_ref())?;
+        let millis = state.checkpoint.taken_at.as_millis();
+        if millis < before {
             return None;
         }
+        Some(
+            jiff::Timestamp::from_millisecond(millis)
+                .map_or_else(|_| millis.to_string(), |time| time.to_string()),
+        )
+    }
+
+    /// Says so if the topic's covered state is older than its newest one, or than the offsets of its groups.
+    fn warning_of_state(&self, topic: &TopicPlan) -> Option<String> {
         let newest = topic.states.newest.as_ref()?;
         let covered = topic.states.covered.as_ref()?;
-        let seconds_before = |later: Timestamp| later.millis_since(covered.checkpoint.taken_at) / 1_000;
-        let groups_at = topic.offsets.groups.values().filter_map(|group| group.saved_at).max();
-        if let Some(seconds @ 1..) = groups_at.map(seconds_before) {
+        if covered.objects != newest.objects {
+            let cause = if self.request.offsets_before_ms.is_some() {
+                ""
+            } else {
+                "the store lacks later records, so "
+            };
             return Some(format!(
-                "its queues and delayed records were saved {seconds} s before the offsets of its groups, which do not \
-                 write their later delayed records again; --offsets-before chooses earlier offsets"
+                "{cause}its queues and delayed records go back by {} s: jobs run again, and records that were delayed \
+                 since then are lost",
+                newest.checkpoint.taken_at.millis_since(covered.checkpoint.taken_at) / 1_000
             ));
         }
-        (self.progress_may_go_back(topic) && covered.objects != newest.objects).then(|| {
+        // The state has not changed up to the newest one, so only offsets from after that can be ahead of it.
+        let groups_at = topic.offsets.groups.values().filter_map(|group| group.saved_at).max()?;
+        let seconds = groups_at.millis_since(newest.checkpoint.taken_at) / 1_000;
+        (seconds > 0).then(|| {
             format!(
-                "the store lacks later records, so its queues and delayed records go back by {} s: jobs run again, and \
-                 records that were delayed since then are lost",
-                seconds_before(newest.checkpoint.taken_at)
+                "its queues and delayed records were saved {seconds} s before the offsets of its groups, which do not \
+                 write their later delayed records again; --offsets-before chooses earlier offsets"
             )
         })
     }

@@ -59,6 +59,10 @@ pub struct TopicOffsets {
     /// Whether the groups can be ahead of their output: no checkpoint has the topic, or the operator has
     /// chosen the newest offsets.
     pub is_unchecked: bool,
+    /// Whether the store has no offsets from before [`Choice::before`], so that the groups begin at the first record.
+    pub lacks_earlier_offsets: bool,
+    /// The groups that had offsets at the planned time, and lost them later. They do not return.
+    pub deleted_groups: BTreeSet<String>,
 }
 
 /// The planned offsets of one group in one topic.
@@ -74,6 +78,8 @@ pub struct PlannedGroup {
     pub saved_at: Option<Timestamp>,
     /// The newest saved filter, if the group goes back to offsets that it had with another one.
     pub later_filter: Option<String>,
+    /// Whether the group begins again, and may have read its first records with a filter that no checkpoint has.
+    pub lacks_earlier_filter: bool,
 }
 
 impl PlannedGroup {
@@ -119,19 +125,23 @@ pub async fn plan(
         coverage.note(id.series, &checkpoint);
         let is_too_late = choice.before.is_some_and(|before| checkpoint.taken_at >= before);
         let topics = BTreeMap::from_iter(checkpoint.topics.iter().map(|topic| (topic.id, topic)));
+        let filters = checkpoint.all_filters();
         let mut open = Vec::new();
         let mut is_newest_of_a_source = false;
         for search in &mut searches {
-            let Some(topic) = topics.get(&search.topic_id()) else { continue };
+            let Some(topic) = topics.get(&search.topic_id()) else {
+                search.confirm_filters(&filters);
+                continue;
+            };
             if is_too_late {
-                search.add_later(&topic.groups);
+                search.add_later(&topic.groups, &filters);
                 continue;
             }
             is_newest_of_a_source |= !search.has_checkpoint();
             if checkpoint.has_stale_descriptions && !search.has_checkpoint() {
                 search.ignore_description();
             }
-            search.add_newest(&topic.groups, id.is_partial);
+            search.add_newest(&topic.groups, &filters, id.is_partial);
             if !choice.is_newest && !search.is_done() {
                 open.push((search, &topic.groups));
             }
@@ -146,6 +156,7 @@ pub async fn plan(
         if lagging.is_empty() {
             for (search, groups) in open {
                 search.add_covered(groups, id.is_partial, checkpoint.taken_at);
+                search.confirm_filters(&filters);
             }
         }
         plan.lagging_topics.extend(lagging);

@@ -3,9 +3,13 @@
 use super::coverage::StoredRecords;
 use super::{Choice, PlannedGroup, SourceTopic, TopicOffsets};
 use crate::Manifest;
+use crate::checkpoint::GroupFilter;
 use crate::topics::{SavedGroups, SavedOffset, filter_of};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use thalweg_types::{LeaderEpoch, Timestamp, TopicId};
+
+/// The filters of all groups in a checkpoint, by their ids.
+type Filters = BTreeMap<String, GroupFilter>;
 
 /// The search for one topic. It gets the checkpoints with the topic, the newest first.
 pub(super) struct Search<'a> {
@@ -22,8 +26,10 @@ pub(super) struct Search<'a> {
     covered: BTreeMap<String, (Vec<SavedOffset>, Timestamp)>,
     /// Whether a whole checkpoint was covered. Groups that it lacks began later.
     has_all_covered: bool,
-    /// The filter of each group in its earliest checkpoint so far.
-    first_filters: BTreeMap<String, String>,
+    /// The groups that only covered checkpoints have.
+    deleted: BTreeSet<String>,
+    /// The filter of each group in its earliest checkpoint so far, even if it had not read this topic then.
+    first_filters: Filters,
     /// The last filter of each group in the checkpoints after [`Choice::before`].
     later_filters: BTreeMap<String, String>,
 }
@@ -39,6 +45,7 @@ impl<'a> Search<'a> {
             has_all_newest: false,
             covered: BTreeMap::new(),
             has_all_covered: false,
+            deleted: BTreeSet::new(),
             first_filters: BTreeMap::new(),
             later_filters: BTreeMap::new(),
         }
@@ -64,7 +71,9 @@ impl<'a> Search<'a> {
 
     /// Whether earlier checkpoints cannot change the result.
     pub fn is_done(&self) -> bool {
-        self.has_all_newest && (self.choice.is_newest || self.has_all_covered || !self.lacks_groups())
+        // Only a covered checkpoint shows which groups were deleted after it.
+        let has_each_group = !self.covered.is_empty() && !self.lacks_groups();
+        self.has_all_newest && (self.choice.is_newest || self.has_all_covered || has_each_group)
     }
 
     /// Forgets the offsets of the description. Call this before the first checkpoint is added.
@@ -74,8 +83,8 @@ impl<'a> Search<'a> {
     }
 
     /// Adds the filters of a checkpoint after [`Choice::before`].
-    pub fn add_later(&mut self, groups: &SavedGroups) {
-        self.note_first_filters(groups);
+    pub fn add_later(&mut self, groups: &SavedGroups, filters: &Filters) {
+        self.note_first_filters(filters);
         for (group, offsets) in groups {
             if let Some(filter) = filter_of(offsets) {
                 self.later_filters.entry(group.clone()).or_insert_with(|| filter.to_owned());
@@ -84,20 +93,30 @@ impl<'a> Search<'a> {
     }
 
     /// Adds the groups of any other checkpoint.
-    pub fn add_newest(&mut self, groups: &SavedGroups, is_partial: bool) {
+    pub fn add_newest(&mut self, groups: &SavedGroups, filters: &Filters, is_partial: bool) {
+        self.add_missing_groups(groups);
         // The search for another topic can go back further, to a deleted group with the same id.
         if !self.is_done() {
-            self.note_first_filters(groups);
+            self.note_first_filters(filters);
         }
         self.has_checkpoint = true;
-        self.add_missing_groups(groups);
         self.has_all_newest |= !is_partial;
     }
 
-    fn note_first_filters(&mut self, groups: &SavedGroups) {
-        for (group, offsets) in groups {
-            if let Some(filter) = filter_of(offsets) {
-                self.first_filters.insert(group.clone(), filter.to_owned());
+    fn note_first_filters(&mut self, filters: &Filters) {
+        for group in self.newest.keys().chain(self.source.saved.groups.keys()) {
+            if let Some(filter) = filters.get(group) {
+                self.first_filters.insert(group.clone(), filter.clone());
+            }
+        }
+    }
+
+    /// Adds the filters of a checkpoint that is covered, or older than the topic. A change before it does not matter,
+    /// because no group reads records again that it had read by then.
+    pub fn confirm_filters(&mut self, filters: &Filters) {
+        for (group, first) in &mut self.first_filters {
+            if filters.get(group).is_some_and(|earlier| earlier.text == first.text) {
+                first.is_changed = false;
             }
         }
     }
@@ -116,6 +135,8 @@ impl<'a> Search<'a> {
         for (group, offsets) in groups {
             if self.newest.contains_key(group) {
                 self.covered.entry(group.clone()).or_insert_with(|| (offsets.clone(), taken_at));
+            } else {
+                self.deleted.insert(group.clone());
             }
         }
         self.has_all_covered = !is_partial;
@@ -130,7 +151,9 @@ impl<'a> Search<'a> {
                 self.newest.entry(group.clone()).or_default();
             }
         }
-        let is_unchecked = self.choice.is_newest || (!self.has_checkpoint && initial.is_empty());
+        let lacks_offsets = !self.has_checkpoint && initial.is_empty();
+        let lacks_earlier_offsets = lacks_offsets && self.choice.before.is_some();
+        let is_unchecked = self.choice.is_newest || (lacks_offsets && !lacks_earlier_offsets);
         let mut groups = BTreeMap::new();
         for (group, newest) in &self.newest {
             let covered = self.covered.get(group);
@@ -144,7 +167,13 @@ impl<'a> Search<'a> {
             self.plan_filter(&mut planned, group, safe, newest);
             groups.insert(group.clone(), planned);
         }
-        TopicOffsets { is_unchecked: is_unchecked && !groups.is_empty(), groups }
+        self.deleted.retain(|group| !groups.contains_key(group));
+        TopicOffsets {
+            is_unchecked: is_unchecked && !groups.is_empty(),
+            lacks_earlier_offsets,
+            deleted_groups: self.deleted,
+            groups,
+        }
     }
 
     /// A group that reads records again gets the filter with which it has read them. Another one would skip some.
@@ -157,10 +186,13 @@ impl<'a> Search<'a> {
     ) {
         let described = self.source.saved.groups.get(group).and_then(|offsets| filter_of(offsets));
         let chosen = filter_of(newest).or(described).unwrap_or_default();
-        let first = self.first_filters.get(group).map(String::as_str);
+        let first = self.first_filters.get(group);
         let reads_again = planned.repeated > 0 || newest.is_empty();
-        let filter = if reads_again { filter_of(safe).or(first).unwrap_or(chosen) } else { chosen };
+        let earlier = filter_of(safe).or(first.map(|first| first.text.as_str()));
+        let filter = if reads_again { earlier.unwrap_or(chosen) } else { chosen };
         planned.set_filter(filter);
+        planned.lacks_earlier_filter =
+            reads_again && safe.is_empty() && first.is_some_and(|first| first.is_changed);
         let last = self.later_filters.get(group).map_or(chosen, String::as_str);
         planned.later_filter = (last != filter).then(|| last.to_owned());
     }

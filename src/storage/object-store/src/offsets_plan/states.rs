@@ -16,8 +16,8 @@ const MAX_READ_STATES: usize = 2_000;
 pub struct ChosenStates {
     /// The newest one.
     pub newest: Option<Arc<SavedState>>,
-    /// The newest one whose ends the store has, in all topics, or else in all but the deleted ones. If possible, it is
-    /// from before the chosen time.
+    /// The newest one whose ends the store has, in all topics, or else in all but the deleted ones. It is from before
+    /// the chosen time, or else the oldest such state.
     pub covered: Option<Arc<SavedState>>,
     /// Whether a newer state than all readable ones is lost or damaged.
     pub is_damaged: bool,
@@ -66,7 +66,7 @@ pub async fn choose_states(
                 if coverage.are_revived(&lagging) {
                     fallback.get_or_insert_with(|| Arc::clone(&state));
                 }
-                if is_covered && (states.covered.is_none() || (is_in_time(&state) && !is_final(states))) {
+                if is_covered && !is_final(states) {
                     states.covered = Some(Arc::clone(&state));
                 }
             }

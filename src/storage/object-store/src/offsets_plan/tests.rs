@@ -1,7 +1,7 @@
 //! Groups read partition 0 of `input`, and write to `output`. Only `input` is restored.
 
 use super::*;
-use crate::checkpoint::{CheckpointId, CheckpointTopic, PartitionEnd, Series};
+use crate::checkpoint::{CheckpointId, CheckpointTopic, GroupFilter, PartitionEnd, Series};
 use crate::encoding::Extent;
 use crate::topics::SavedGroups;
 use crate::{Folder, ManifestId, Segment, SegmentId};
@@ -56,6 +56,7 @@ fn taken(offsets: &[(&str, i64)], output_end: i64) -> Checkpoint {
         deleted_topics: BTreeSet::new(),
         lost_topics: Vec::new(),
         has_stale_descriptions: false,
+        filters: BTreeMap::new(),
     }
 }
 
@@ -162,6 +163,10 @@ async fn a_reset_and_a_deletion_count_at_once_and_earlier_generations_stay() {
     assert_eq!(bucket.offsets().await, [5]);
     bucket.save(taken(&[], 30), false).await;
     assert!(bucket.offsets().await.is_empty());
+    assert_eq!(
+        bucket.plan(Choice::default()).await.topics[0].deleted_groups,
+        BTreeSet::from(["g".to_owned()])
+    );
     assert_eq!(bucket.offsets_by(Choice { before: Some(Timestamp(3)), is_newest: false }).await, [20]);
     assert_eq!(bucket.offsets_by(Choice { before: Some(Timestamp(3)), is_newest: true }).await, [30]);
 }
@@ -287,9 +292,49 @@ fn a_filter_that_goes_back_in_one_topic_does_so_in_all() {
         let offsets = vec![SavedOffset { filter: filter.to_owned(), ..SavedOffset::default() }];
         let group =
             PlannedGroup { offsets, later_filter: later.map(str::to_owned), ..PlannedGroup::default() };
-        TopicOffsets { groups: [("g".to_owned(), group)].into(), is_unchecked: false }
+        TopicOffsets { groups: [("g".to_owned(), group)].into(), ..TopicOffsets::default() }
     };
     let mut topics = [topic("late", None), topic("early", Some("late"))];
     share_earlier_filters(&mut topics);
     assert!(topics.iter().all(|topic| topic.groups["g"].filter() == "early"));
+}
+
+/// Gives the group `g` a filter.
+fn with_filter(mut checkpoint: Checkpoint, text: &str, is_changed: bool) -> Checkpoint {
+    if let Some(offsets) = checkpoint.topics[0].groups.get_mut("g") {
+        offsets[0].filter = text.to_owned();
+    }
+    checkpoint.filters.insert("g".to_owned(), GroupFilter { text: text.to_owned(), is_changed });
+    checkpoint
+}
+
+#[tokio::test]
+async fn a_group_that_begins_again_needs_the_filter_that_it_had_before_its_first_offsets() {
+    let mut before_topic = with_filter(taken(&[], 20), "late", true);
+    before_topic.topics.remove(0);
+    for (covered, expected) in [
+        (with_filter(taken(&[], 20), "early", false), ("early", false)),
+        // The group has changed its filter while it read only other topics.
+        (with_filter(taken(&[], 20), "late", true), ("late", false)),
+        (before_topic, ("late", false)),
+        (taken(&[], 20), ("late", true)),
+    ] {
+        let mut bucket = Bucket::new().await;
+        bucket.save(covered, false).await;
+        bucket.save(with_filter(taken(&[("g", 10)], 30), "late", true), false).await;
+        let plan = bucket.plan(Choice::default()).await;
+        let group = &plan.topics[0].groups["g"];
+        assert_eq!(group.offsets[0].offset, 0);
+        assert_eq!((group.filter(), group.lacks_earlier_filter), expected);
+    }
+}
+
+#[tokio::test]
+async fn before_the_first_checkpoint_groups_begin_at_the_first_record() {
+    let mut bucket = Bucket::with_progress().await;
+    bucket.saved.groups = groups(&[("g", 30)]);
+    let choice = Choice { before: Some(Timestamp(0)), is_newest: false };
+    assert_eq!(bucket.offsets_by(choice).await, [0]);
+    let plan = bucket.plan(choice).await;
+    assert!(plan.topics[0].lacks_earlier_offsets && !plan.topics[0].is_unchecked);
 }

@@ -1,6 +1,7 @@
 //! The filter of a queue that goes back to a saved state.
 
 use super::*;
+use thalweg_types::queue::settings::PAUSED;
 
 /// The world's present state, for a restored topic with the id `id`.
 fn saved(world: &mut World, id: TopicId, is_ahead: bool) -> QueueImport {
@@ -59,5 +60,39 @@ fn a_queue_that_resumes_does_not_get_a_later_filter() {
         let queue = imported(&[covered, saved(&mut world, id, true)], world.now);
         assert_eq!(queue.settings().filter, None);
         assert!(!queue.settings().is_paused);
+    }
+}
+
+#[test]
+fn a_queue_that_serves_another_topic_is_paused_if_it_begins_again_without_its_earlier_filter() {
+    let mut old = World::new(&[(FILTER, "early")]);
+    old.append([None, None]);
+    run_job(&mut old);
+    old.configure(&[(FILTER, "late")]).unwrap();
+    let import = saved(&mut old, TopicId([2; 16]), true);
+
+    let mut new = World::new(&[(FILTER, "late")]);
+    new.run();
+    assert!(new.queue.check_kept_settings(&import).is_ok());
+    assert!(new.queue.imported_value(&import, false, 10).unwrap().overrides.contains_key(PAUSED));
+}
+
+#[test]
+fn a_queue_that_keeps_another_filter_or_lacks_the_saved_pause_fails_the_check_and_is_paused() {
+    for (setting, conflict) in
+        [((FILTER, "present"), None), ((FILTER, "saved"), Some(FILTER)), ((PAUSED, "true"), Some(PAUSED))]
+    {
+        let mut old = World::new(&[(FILTER, "present")]);
+        old.append([None, None]);
+        old.configure(&[setting]).unwrap();
+        let mut new = World::new(&[(FILTER, "present")]);
+        new.run();
+
+        let import = saved(&mut old, TopicId([2; 16]), false);
+        let field = new.queue.check_kept_settings(&import).err().and_then(|refusal| refusal.field);
+        assert_eq!(field.as_deref(), conflict);
+        let value = new.queue.imported_value(&import, false, 10).unwrap();
+        assert_eq!(value.overrides.contains_key(PAUSED), conflict.is_some());
+        assert!(new.queue.check_kept_settings(&saved(&mut old, AT.topic, false)).is_ok());
     }
 }
