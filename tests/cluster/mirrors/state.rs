@@ -149,7 +149,7 @@ fn mirrors_in_opposite_directions_undo_no_change_of_a_denial_or_a_schema() {
     second.command("schema register later - --format avro").input(r#""long""#).run().ok();
     assert!(!await_text(&first, "schema list", "later").contains("shared"));
     await_text(&first, "mirror describe m", "has a change that the source lacks");
-    for line in ["mirror promote m --dry-run", "mirror promote m"] {
+    for line in ["mirror promote m --dry-run", "mirror promote m --wait 1ms"] {
         first.command(line).run().refused(&["has a change that the source lacks"]);
     }
     first.ok("acl remove analyst read subject:t-value --deny");

@@ -160,6 +160,10 @@ fn only_the_owner_of_a_topic_adds_versions_and_no_id_is_given_twice_after_a_swit
     second.ok("mirror promote m");
     refused(&first, "t-value");
     refused(&first, "com.example.Order");
+    for line in ["schema configure t-value --compatibility none", "schema configure --compatibility none"] {
+        first.command(line).run().refused(&["this cluster is fenced"]);
+    }
+    first.ok("schema configure --mode readwrite");
     first.ok(&format!("mirror failback back --from {}", second.kafka));
     first.ok("mirror promote back");
     second.ok("topic create other --partitions 1");

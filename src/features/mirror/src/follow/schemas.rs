@@ -148,12 +148,13 @@ impl Reader {
     }
 }
 
-/// Refuses a planned promotion if one of the mirror's notes says that a subject keeps a change of this cluster.
+/// Holds up a planned promotion if one of the mirror's notes says that a subject keeps a change of this cluster. A mirror
+/// in the opposite direction may be about to copy it.
 pub fn check_no_own_change(notes: &[String]) -> Result<(), Problem> {
     match notes.iter().find(|note| note.ends_with(OWN_CHANGE)) {
-        Some(note) => {
-            Err(Problem::permanent(format!("{note}; make it at the source too, or undo it in this cluster")))
-        }
+        Some(note) => Err(Problem::transient(format!(
+            "{note}; make it at the source too, or undo it here. `thalweg schema import` from the source undoes a deletion"
+        ))),
         None => Ok(()),
     }
 }

@@ -27,7 +27,7 @@ mod workers;
 pub use statistics::RefusedWrites;
 pub use thalweg_schema_rules::Part;
 
-use mirror::with_change_times;
+use mirror::{changes_only_mode_of_registry, with_change_times};
 use parking_lot::Mutex;
 use replica::{Replica, Snapshot, Written, unknown_outcome};
 use rights::SubjectRights;
@@ -59,7 +59,12 @@ const REQUEST_OVERHEAD_KIB: usize = 16;
 const CHANGE_WAIT: Duration = Duration::from_secs(20);
 
 /// A function of [`Registry`] that serves a request.
-type Rule<R, T> = fn(&Registry, &R, &dyn Rights) -> Result<T, ApiError>;
+trait Rule<R, T>: Fn(&Registry, &R, &dyn Rights) -> Result<T, ApiError> + Copy + Send + Sync + 'static {}
+
+impl<R, T, F> Rule<R, T> for F where
+    F: Fn(&Registry, &R, &dyn Rights) -> Result<T, ApiError> + Copy + Send + Sync + 'static
+{
+}
 
 /// The operations of `SchemaService`. Keep the [`Charge`] of a response as long as the response.
 pub struct Schemas {
@@ -145,7 +150,10 @@ impl Schemas {
         caller: &'a Caller,
         request: v1::DeleteSchemaVersionsRequest,
     ) -> CallFuture<'a, (v1::DeleteSchemaVersionsResponse, Charge)> {
-        Box::pin(self.change(caller, request, Registry::delete))
+        Box::pin(async move {
+            self.check_not_fenced(&request.subject)?;
+            self.change(caller, request, Registry::delete).await
+        })
     }
 
     /// Serves ConfigureSubject.
@@ -155,6 +163,9 @@ impl Schemas {
         request: v1::ConfigureSubjectRequest,
     ) -> CallFuture<'a, (v1::ConfigureSubjectResponse, Charge)> {
         Box::pin(async move {
+            if !changes_only_mode_of_registry(&request) {
+                self.check_not_fenced(&request.subject)?;
+            }
             if request.begin_empty {
                 self.begin_empty(caller).await?;
             }
@@ -244,7 +255,7 @@ impl Schemas {
         &self,
         caller: &Caller,
         request: R,
-        rule: Rule<R, T>,
+        rule: impl Rule<R, T>,
     ) -> Result<(T, Charge), ApiError> {
         let _admitted = self.admit(&request)?;
         let current = self.replica.complete(caller).await?;
@@ -257,7 +268,7 @@ impl Schemas {
         &self,
         caller: &Caller,
         request: R,
-        rule: Rule<R, Change<T>>,
+        rule: impl Rule<R, Change<T>>,
     ) -> Result<(T, Charge), ApiError> {
         let _admitted = self.admit(&request)?;
         let request = Arc::new(request);
@@ -304,7 +315,7 @@ impl Schemas {
         caller: &Caller,
         snapshot: Arc<Snapshot>,
         request: Arc<R>,
-        rule: Rule<R, T>,
+        rule: impl Rule<R, T>,
     ) -> Result<T, ApiError> {
         let access = caller.access.clone();
         on_worker(&self.workers, move || rule(&snapshot.registry, &request, &SubjectRights(&access))).await?

@@ -5,13 +5,13 @@ use crate::{Rule, Schemas};
 use std::sync::Arc;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
-use thalweg_metadata::TopicImage;
 use thalweg_metadata::mirror::Mirror;
+use thalweg_metadata::{MetadataImage, TopicImage};
 use thalweg_proto::internal::v1::SchemaRecord;
 use thalweg_proto::{ApiError, v1};
-use thalweg_schema_rules::{Change, MirrorDifferences, Registry, SourceRegistry};
-use thalweg_types::Timestamp;
+use thalweg_schema_rules::{Change, IdBlocks, MirrorDifferences, Registry, Rights, SourceRegistry};
 use thalweg_types::feature_level::MIRRORED_STATE_LEVEL;
+use thalweg_types::{ErrorCode, Timestamp};
 
 impl Schemas {
     /// Makes this registry agree with the source's.
@@ -42,34 +42,42 @@ impl Schemas {
     pub(crate) fn rule_for_registration(
         &self,
         request: &v1::RegisterSchemaRequest,
-    ) -> Rule<v1::RegisterSchemaRequest, Change<v1::RegisterSchemaResponse>> {
+    ) -> impl Rule<v1::RegisterSchemaRequest, Change<v1::RegisterSchemaResponse>> + use<> {
         let image = self.context.metadata.snapshot();
-        let follows_schemas = |mirror: &Arc<Mirror>| mirror.spec.copies_schemas && !mirror.is_promoted;
-        let name = request.subject.strip_suffix("-value").or(request.subject.strip_suffix("-key"));
-        let mirror_of = |topic: &TopicImage| image.mirrors().get(&topic.unpromoted_mirror()?.mirror);
-        let has_other_owner = |topic: &Arc<TopicImage>| {
-            topic.config.replaced_by.is_some() || mirror_of(topic).is_some_and(follows_schemas)
-        };
-        let was_primary = |topic: &Arc<TopicImage>| {
-            topic.config.replaced_by.is_some()
-                || mirror_of(topic).is_some_and(|mirror| mirror.spec.is_failback)
-        };
-        let is_owned_elsewhere = match name.and_then(|name| image.topic(name)) {
-            Some(topic) => has_other_owner(topic),
-            // Any topic can use such a subject.
-            None => {
-                image.topics().filter(|topic| !topic.internal).all(has_other_owner)
-                    && image.topics().any(was_primary)
-            }
-        };
         // A request with an id is part of an import.
-        if is_owned_elsewhere && request.id.is_none() {
-            Registry::register_without_change
-        } else if image.mirrors().values().any(follows_schemas) {
-            Registry::register_beside_source
-        } else {
-            Registry::register
+        let is_refused = request.id.is_none() && is_owned_elsewhere(&image, &request.subject);
+        let has_mirror = image.mirrors().values().any(|mirror| mirror.spec.copies_schemas);
+        let blocks = self.id_blocks();
+        move |registry: &Registry, request: &v1::RegisterSchemaRequest, rights: &dyn Rights| {
+            if is_refused {
+                registry.register_without_change(request, rights)
+            } else if has_mirror {
+                registry.register_beside_source(blocks, request, rights)
+            } else {
+                registry.register(request, rights)
+            }
         }
+    }
+
+    /// Refuses a deletion or a setting at a former primary. No mirror would copy it, and a failback would undo it.
+    pub(crate) fn check_not_fenced(&self, subject: &str) -> Result<(), ApiError> {
+        let image = self.context.metadata.snapshot();
+        let is_fenced = |topic: &Arc<TopicImage>| {
+            topic.config.replaced_by.is_some() && topic.unpromoted_mirror().is_none()
+        };
+        let has_fenced_topic = match topic_of(&image, subject) {
+            Some(topic) => is_fenced(topic),
+            None => image.topics().any(is_fenced),
+        };
+        if has_fenced_topic && is_owned_elsewhere(&image, subject) {
+            let message = "this cluster is fenced; change the schemas in the cluster that takes its writes";
+            return Err(ApiError::new(ErrorCode::PolicyViolation, message));
+        }
+        Ok(())
+    }
+
+    fn id_blocks(&self) -> IdBlocks {
+        IdBlocks::of_cluster(self.context.metadata.image().cluster_id().map_or("", |id| &id.0))
     }
 
     /// Keeps new schemas from getting the ids that a source may have used after its last copy.
@@ -80,9 +88,42 @@ impl Schemas {
             } else {
                 Registry::default().highest_possible_id()
             };
-            self.skip_ids(caller, last).await
+            self.skip_ids(caller, self.id_blocks().before_next_block(last)).await
         })
     }
+}
+
+/// The topic whose keys or values a subject is for.
+fn topic_of<'a>(image: &'a MetadataImage, subject: &str) -> Option<&'a Arc<TopicImage>> {
+    image.topic(subject.strip_suffix("-value").or(subject.strip_suffix("-key"))?)
+}
+
+/// Whether another cluster takes the writes of the topics that can use a subject.
+fn is_owned_elsewhere(image: &MetadataImage, subject: &str) -> bool {
+    let follows_schemas = |mirror: &Arc<Mirror>| mirror.spec.copies_schemas && !mirror.is_promoted;
+    let mirror_of = |topic: &TopicImage| image.mirrors().get(&topic.unpromoted_mirror()?.mirror);
+    let has_other_owner = |topic: &Arc<TopicImage>| {
+        topic.config.replaced_by.is_some() || mirror_of(topic).is_some_and(follows_schemas)
+    };
+    let was_primary = |topic: &Arc<TopicImage>| {
+        topic.config.replaced_by.is_some() || mirror_of(topic).is_some_and(|mirror| mirror.spec.is_failback)
+    };
+    match topic_of(image, subject) {
+        Some(topic) => has_other_owner(topic),
+        // Any topic can use such a subject.
+        None => {
+            image.topics().filter(|topic| !topic.internal).all(has_other_owner)
+                && image.topics().any(was_primary)
+        }
+    }
+}
+
+/// Whether a request changes nothing that a mirror copies.
+pub(crate) fn changes_only_mode_of_registry(request: &v1::ConfigureSubjectRequest) -> bool {
+    let others = v1::SubjectSettings { mode: 0, ..request.set.unwrap_or_default() };
+    request.subject.is_empty()
+        && others == v1::SubjectSettings::default()
+        && request.unset.iter().all(|setting| setting == "mode")
 }
 
 /// Adds the time from [`Schemas::change_time`] to the records of a change.

@@ -23,6 +23,15 @@ impl Registry {
             return Err(ApiError::invalid("version", "a version is a number from 1 on"));
         }
         self.check_writable(&request.subject)?;
+        self.delete_in_any_mode(request, rights)
+    }
+
+    /// Like [`Self::delete`] for a valid request, also in a subject that is read-only.
+    pub(super) fn delete_in_any_mode(
+        &self,
+        request: &v1::DeleteSchemaVersionsRequest,
+        rights: &dyn Rights,
+    ) -> Result<Change<v1::DeleteSchemaVersionsResponse>, ApiError> {
         let versions = self.to_delete(request)?;
         let keys = BTreeSet::from_iter(versions.iter().map(|(key, _)| *key));
         for key in &keys {

@@ -4,6 +4,7 @@
 use super::Registry;
 use super::records::Key;
 use super::register::is_same;
+use ring::digest::{SHA256, digest};
 use std::collections::BTreeSet;
 use thalweg_proto::internal::v1::{SchemaRecord, StoredSchema, StoredSchemaVersion};
 use thalweg_types::Timestamp;
@@ -11,16 +12,38 @@ use thalweg_types::access::MAX_FREELY_IMPORTED_ID;
 
 /// The most ids that a registry is assumed to give out after its last saved copy.
 const UNSAVED_IDS: i32 = 100_000;
+/// The number of consecutive ids in a block of [`IdBlocks`].
+const BLOCK_IDS: i32 = 16;
+/// The distance between the starts of two blocks of one cluster.
+const BLOCK_DISTANCE: i32 = BLOCK_IDS * 8_192;
 /// The beginning of 2026.
 const CLOCK_START: Timestamp = Timestamp(1_767_225_600_000);
 
-/// Where a new schema gets its id.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum IdRange {
-    /// After the highest one.
-    Next,
-    /// Beyond the ids that the source of a mirror gives out next.
-    ApartFromSource,
+/// The ids that a cluster with a mirror gives out: every 8,192nd block, chosen by the cluster's id. So two clusters give
+/// out different ids, also while neither hears of the other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct IdBlocks {
+    first_id: i32,
+}
+
+impl IdBlocks {
+    /// The blocks of the cluster with this id.
+    pub fn of_cluster(cluster_id: &str) -> IdBlocks {
+        let hash = digest(&SHA256, cluster_id.as_bytes());
+        let number = u16::from_be_bytes(*hash.as_ref().first_chunk().expect("a SHA-256 has 32 bytes"));
+        IdBlocks { first_id: i32::from(number) * BLOCK_IDS % BLOCK_DISTANCE }
+    }
+
+    /// How far an id is from the last start of a block.
+    fn position_of(self, id: i32) -> i32 {
+        (id - self.first_id).rem_euclid(BLOCK_DISTANCE)
+    }
+
+    /// The id before the first block that starts above `id`. If there is none, that is `id`.
+    pub fn before_next_block(self, id: i32) -> i32 {
+        let to_skip = BLOCK_DISTANCE - 1 - self.position_of(id);
+        if id < i32::MAX - 2 * BLOCK_DISTANCE { id + to_skip } else { id }
+    }
 }
 
 impl Registry {
@@ -35,17 +58,17 @@ impl Registry {
         self.highest_id + UNSAVED_IDS.min((i32::MAX - self.highest_id) / 2)
     }
 
-    /// The id after which a new schema gets its own.
-    pub(super) fn id_before_new(&self, range: IdRange, new: &StoredSchema) -> i32 {
-        let is_apart_already = self.highest_id > UNSAVED_IDS
+    /// The id after which a new schema gets its own. With `blocks`, it also leaves out the next ids of a source that has
+    /// no mirror.
+    pub(super) fn id_before_new(&self, blocks: Option<IdBlocks>) -> i32 {
+        let Some(blocks) = blocks else { return self.highest_id };
+        let has_given_last = self.highest_id > UNSAVED_IDS
             && self.schemas.get(&self.highest_id).is_some_and(|last| !last.is_imported);
-        if range == IdRange::Next || is_apart_already {
-            return self.highest_id;
+        if has_given_last && blocks.position_of(self.highest_id) < BLOCK_IDS - 1 {
+            self.highest_id
+        } else {
+            blocks.before_next_block(self.highest_possible_id())
         }
-        // With mirrors in both directions, two registries can skip from the same id at the same time.
-        let spread = new.fingerprint.first_chunk().map_or(0, |bytes| u16::from_be_bytes(*bytes));
-        let skipped = self.highest_possible_id();
-        skipped + i32::from(spread).min((i32::MAX - skipped) / 2)
     }
 
     /// The highest id that an unknown registry is assumed to have used. It grows by one each second, so it is

@@ -90,11 +90,12 @@ impl SourceRegistry {
 
     /// The subjects whose settings are copied to `own`. A time tells of settings whose deletion compaction has removed.
     fn configured_subjects<'a>(&'a self, own: &'a Registry) -> BTreeSet<&'a str> {
-        let has_time = |subject: &&Arc<str>| {
+        let is_replaced = |subject: &&Arc<str>| {
             let mut items = Setting::ALL.into_iter().map(|setting| Item::setting(subject, setting));
-            items.any(|item| self.state.change_times.of(item).is_some())
+            self.owners.resets_settings(subject)
+                || items.any(|item| self.state.change_times.of(item).is_some())
         };
-        let subjects = self.configured.iter().chain(own.settings.keys().filter(has_time));
+        let subjects = self.configured.iter().chain(own.settings.keys().filter(is_replaced));
         subjects.map(|subject| &**subject).filter(|subject| !self.owners.is_own(subject)).collect()
     }
 
@@ -152,7 +153,7 @@ pub struct MirrorDifferences {
     pub problems: Vec<String>,
     /// A sentence about each subject that differs here on purpose, for example in the numbers of its versions.
     pub notes: Vec<String>,
-    /// What keeps a later change of this cluster: `subject "NAME"`, or `the registry`.
+    /// What keeps a deletion or a setting of this cluster: `subject "NAME"`, or `the registry`.
     pub changed_here: BTreeSet<String>,
 }
 
@@ -222,7 +223,7 @@ fn remove(draft: &mut Draft, (subject, number): &VersionKey) -> Result<(), ApiEr
                 version: Some(*number),
                 permanent,
             };
-            draft.add(draft.state.delete(&request, &AllRights)?.records)?;
+            draft.add(draft.state.delete_in_any_mode(&request, &AllRights)?.records)?;
         }
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! Registrations: finds the version that has a schema, or adds one.
 
 use super::candidate::{Candidate, check_size};
-use super::ids::IdRange;
+use super::ids::IdBlocks;
 use super::records::Key;
 use super::writers::has_keys;
 use super::{Change, Registry, Rights, VersionKey, check_subject, forbidden};
@@ -23,16 +23,17 @@ impl Registry {
         request: &v1::RegisterSchemaRequest,
         rights: &dyn Rights,
     ) -> Result<Change<v1::RegisterSchemaResponse>, ApiError> {
-        self.register_in(IdRange::Next, request, rights)
+        self.register_in(None, request, rights)
     }
 
-    /// Like [`Self::register`], while a mirror copies the schemas of another registry into this one.
+    /// Like [`Self::register`], in a cluster whose mirror copies, or has copied, the schemas of another one.
     pub fn register_beside_source(
         &self,
+        blocks: IdBlocks,
         request: &v1::RegisterSchemaRequest,
         rights: &dyn Rights,
     ) -> Result<Change<v1::RegisterSchemaResponse>, ApiError> {
-        self.register_in(IdRange::ApartFromSource, request, rights)
+        self.register_in(Some(blocks), request, rights)
     }
 
     /// Like [`Self::register`] for the subject of a topic that another cluster owns. It adds no version, because that
@@ -55,7 +56,7 @@ impl Registry {
 
     fn register_in(
         &self,
-        range: IdRange,
+        blocks: Option<IdBlocks>,
         request: &v1::RegisterSchemaRequest,
         rights: &dyn Rights,
     ) -> Result<Change<v1::RegisterSchemaResponse>, ApiError> {
@@ -115,7 +116,7 @@ impl Registry {
                 "subject {subject:?} is not in the mode IMPORT, so a new version cannot have an id"
             )));
         }
-        self.add(request, candidate, settings.compatibility(), range, rights)
+        self.add(request, candidate, settings.compatibility(), blocks, rights)
     }
 
     /// For a request with only metadata or rules: the subject's latest schema with these.
@@ -155,7 +156,7 @@ impl Registry {
         request: &v1::RegisterSchemaRequest,
         mut candidate: Candidate,
         level: Compatibility,
-        range: IdRange,
+        blocks: Option<IdBlocks>,
         rights: &dyn Rights,
     ) -> Result<Change<v1::RegisterSchemaResponse>, ApiError> {
         let (subject, number) = (request.subject.as_str(), self.next_number(&request.subject)?);
@@ -200,7 +201,7 @@ impl Registry {
         warnings.extend(known.and_then(|id| self.inexact_match_warning(&candidate, id)));
         let highest = match planted(Bug::SchemaIdReturns) {
             true => self.schemas.get_max().map_or(0, |(id, _)| *id),
-            false => self.id_before_new(range, &stored),
+            false => self.id_before_new(blocks),
         };
         let id = known.or(highest.checked_add(1)).ok_or_else(|| forbidden("all ids are used".to_owned()))?;
         let version = StoredSchemaVersion { id, is_deleted: false };

@@ -62,7 +62,7 @@ impl Numbers {
     }
 
     /// The key that a version of the source has here.
-    fn own_key(&self, key: &VersionKey) -> VersionKey {
+    pub fn own_key(&self, key: &VersionKey) -> VersionKey {
         (key.0.clone(), self.changed.get(key).copied().unwrap_or(key.1))
     }
 

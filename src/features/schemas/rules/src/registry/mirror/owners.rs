@@ -27,6 +27,12 @@ impl TopicOwners {
         has_topic_of(&self.here, subject)
     }
 
+    /// Whether a subject loses the settings that the source has never had.
+    pub(super) fn resets_settings(&self, subject: &str) -> bool {
+        let is_whole_failback = !self.failed_back.is_empty() && !self.is_mutual;
+        self.has_times && (is_whole_failback || has_topic_of(&self.source, subject))
+    }
+
     fn is_shared(&self, subject: &str) -> bool {
         self.is_mutual && self.has_times && !self.is_own(subject) && !has_topic_of(&self.source, subject)
     }
@@ -68,7 +74,7 @@ impl SourceRegistry {
                     version: Some(*number),
                     permanent: false,
                 };
-                match draft.state.delete(&request, &AllRights) {
+                match draft.state.delete_in_any_mode(&request, &AllRights) {
                     Ok(change) => draft.add(change.records)?,
                     Err(error) => outcome = format!("it cannot be soft-deleted: {}", error.message),
                 }

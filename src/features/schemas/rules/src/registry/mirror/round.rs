@@ -48,6 +48,7 @@ impl<'a> Round<'a> {
         let mode_records = self.draft.records.len();
 
         self.remove_versions();
+        self.remove_repeated_versions();
         let numbers = Numbers::new(&self.draft.state, &self.source.state);
         self.add_versions(&numbers);
         self.differences.notes = self.source.set_aside_uncopied(&mut self.draft)?;
@@ -96,6 +97,25 @@ impl<'a> Round<'a> {
         }
     }
 
+    /// Removes the versions of an id that the source has deleted under another number, and still has under a third.
+    fn remove_repeated_versions(&mut self) {
+        let source = &self.source.state;
+        let numbers = Numbers::new(&self.draft.state, source);
+        for (id, key) in self.draft.state.by_id.clone() {
+            let item = Item::versions(&key.0, id);
+            let kept = Vec::from_iter(source.versions_in_subject(&key.0, id).map(|key| numbers.own_key(key)));
+            let is_surplus = !kept.is_empty() && !kept.contains(&key) && source.has_removed(&key.0, id);
+            let is_later = source.change_times.of(item) > self.own.change_times.of(item);
+            if is_surplus
+                && is_later
+                && !self.source.owners.is_own(&key.0)
+                && let Err(error) = remove(&mut self.draft, &key)
+            {
+                self.fail(&key, id, &error);
+            }
+        }
+    }
+
     fn add_versions(&mut self, numbers: &Numbers) {
         let source = self.source;
         let mut waiting = Vec::new();
@@ -129,7 +149,11 @@ impl<'a> Round<'a> {
     /// Copies the settings, and gives the subjects their modes back.
     pub fn copy_settings(&mut self) {
         let source = self.source;
-        for subject in source.configured_subjects(self.own) {
+        let configured = source.configured_subjects(self.own);
+        for subject in self.own.settings.keys().filter(|subject| !configured.contains(&***subject)) {
+            self.name_own_settings(subject);
+        }
+        for subject in configured {
             let there = source.state.own_settings(subject);
             let mut wanted = self.own.own_settings(subject);
             for setting in source.followed_settings(subject) {
@@ -143,6 +167,21 @@ impl<'a> Round<'a> {
                 let problem = format!("the settings of {}: {}", name(subject), error.message);
                 self.differences.problems.push(problem);
             }
+        }
+    }
+
+    /// Names a subject of both registries that has settings only here. Other topics or mirrors may need them, so they stay.
+    fn name_own_settings(&mut self, subject: &str) {
+        let source = self.source;
+        let is_in_both = subject.is_empty() || source.state.versions_of(subject, true).next().is_some();
+        let unset = v1::SubjectSettings::default();
+        let is_set = |setting: &Setting| setting.taken_from(self.own.own_settings(subject), unset) != unset;
+        if source.owners.has_times
+            && is_in_both
+            && !source.owners.is_own(subject)
+            && source.followed_settings(subject).iter().any(is_set)
+        {
+            self.differences.changed_here.insert(name(subject));
         }
     }
 

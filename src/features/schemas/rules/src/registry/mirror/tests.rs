@@ -1,4 +1,5 @@
 use super::*;
+use crate::registry::IdBlocks;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use thalweg_types::Timestamp;
@@ -157,31 +158,34 @@ fn other_contexts_and_unknown_settings_are_left_out_and_named() {
 
 #[test]
 fn a_standby_gives_no_id_that_its_source_or_another_standby_gives_next() {
-    let register = |registry: &mut Registry, name: &str| {
-        let text = json!({"type": "record", "name": name, "fields": []}).to_string();
-        let schema = v1::Schema { format: v1::SchemaFormat::Avro.into(), text, ..Default::default() };
-        let request =
-            v1::RegisterSchemaRequest { subject: name.into(), schema: Some(schema), ..Default::default() };
-        let change = registry.register_beside_source(&request, &AllRights).unwrap();
-        change.records.iter().for_each(|record| registry.apply(record).unwrap());
-        change.answer.version.unwrap().id
-    };
-    let (mut source, mut standby) = (SourceRegistry::default(), Registry::default());
+    let mut source = SourceRegistry::default();
     schema(&mut source, "a", 1, avro(500_000, "A", false));
-    converge(&mut standby, &source);
-    let mut other_standby = standby.clone();
-
-    let first = register(&mut standby, "First");
-    assert!(first > 600_000);
-    assert_eq!(register(&mut standby, "Second"), first + 1);
-    assert!(register(&mut other_standby, "Third").abs_diff(first) > 100);
+    let (mut standby, mut other_standby) = Site::opposite();
+    let mut ids = BTreeSet::new();
+    for site in [&mut standby, &mut other_standby] {
+        converge(&mut site.registry, &source);
+        for number in 0..40 {
+            let name = format!("field{number}");
+            let id = site.register(&name, &name);
+            assert!(id > 600_000 && ids.insert(id), "{id}");
+        }
+    }
+    let consecutive = ids.iter().filter(|id| ids.contains(&(**id + 1))).count();
+    assert_eq!(consecutive, 2 * (40 - 3), "each has used three blocks");
     schema(&mut source, "b", 1, avro(500_001, "B", false));
-    assert_eq!(converge(&mut standby, &source), [""; 0]);
-    assert!(register(&mut Registry::default(), "Early") > 100_000);
+    assert_eq!(converge(&mut standby.registry, &source), [""; 0]);
+    assert!(Site::default().register("early", "a") > 100_000);
+    assert_eq!(IdBlocks::of_cluster("").before_next_block(i32::MAX - 9), i32::MAX - 9);
 }
 
 /// Registers an Avro schema as a cluster with a mirror does, and returns its id. It can reference a version of `money`.
-fn register_avro(registry: &mut Registry, subject: &str, schema: &Value, money: Option<i32>) -> i32 {
+fn register_avro(
+    registry: &mut Registry,
+    cluster: &str,
+    subject: &str,
+    schema: &Value,
+    money: Option<i32>,
+) -> i32 {
     let reference = |version| v1::SchemaReference { name: "Money".into(), subject: "money".into(), version };
     let schema = v1::Schema {
         format: v1::SchemaFormat::Avro.into(),
@@ -191,7 +195,8 @@ fn register_avro(registry: &mut Registry, subject: &str, schema: &Value, money: 
     };
     let request =
         v1::RegisterSchemaRequest { subject: subject.into(), schema: Some(schema), ..Default::default() };
-    let change = registry.register_beside_source(&request, &AllRights).unwrap();
+    let change =
+        registry.register_beside_source(IdBlocks::of_cluster(cluster), &request, &AllRights).unwrap();
     change.records.iter().for_each(|record| registry.apply(record).unwrap());
     change.answer.version.unwrap().id
 }
@@ -233,14 +238,14 @@ fn referenced_id(registry: &Registry, id: i32) -> i32 {
 #[test]
 fn versions_with_one_number_are_both_kept_and_references_keep_their_meaning() {
     let mut first = Registry::default();
-    let common = register_avro(&mut first, "money", &money("common"), None);
+    let common = register_avro(&mut first, "first", "money", &money("common"), None);
     let mut second = Registry::default();
     converge(&mut second, &as_source(&first));
-    let cents = register_avro(&mut first, "money", &money("cents"), None);
-    let order = register_avro(&mut first, "order", &with_money("Order"), Some(2));
-    let euros = register_avro(&mut second, "money", &money("euros"), None);
-    let refund = register_avro(&mut second, "refund", &with_money("Refund"), Some(2));
-    let latest = register_avro(&mut second, "money", &money("latest"), None);
+    let cents = register_avro(&mut first, "first", "money", &money("cents"), None);
+    let order = register_avro(&mut first, "first", "order", &with_money("Order"), Some(2));
+    let euros = register_avro(&mut second, "second", "money", &money("euros"), None);
+    let refund = register_avro(&mut second, "second", "refund", &with_money("Refund"), Some(2));
+    let latest = register_avro(&mut second, "second", "money", &money("latest"), None);
 
     exchange(&mut first, &mut second);
     assert_eq!(Vec::from_iter(first.ids_of_subject("money")), [latest, euros, cents, common]);
@@ -267,12 +272,12 @@ fn versions_with_one_number_are_both_kept_and_references_keep_their_meaning() {
 #[test]
 fn schemas_that_both_registries_have_registered_keep_both_ids() {
     let mut first = Registry::default();
-    register_avro(&mut first, "money", &money("common"), None);
+    register_avro(&mut first, "first", "money", &money("common"), None);
     let mut second = Registry::default();
     converge(&mut second, &as_source(&first));
-    let ids = [&mut first, &mut second].map(|registry| {
-        register_avro(registry, "money", &money("cents"), None);
-        register_avro(registry, "order", &with_money("Order"), Some(2))
+    let ids = [(&mut first, "first"), (&mut second, "second")].map(|(registry, cluster)| {
+        register_avro(registry, cluster, "money", &money("cents"), None);
+        register_avro(registry, cluster, "order", &with_money("Order"), Some(2))
     });
     exchange(&mut first, &mut second);
     assert_eq!(Vec::from_iter(second.ids_of_subject("order")), ids);
@@ -281,6 +286,7 @@ fn schemas_that_both_registries_have_registered_keep_both_ids() {
 /// A cluster whose mirror copies another one.
 #[derive(Default)]
 struct Site {
+    id: &'static str,
     registry: Registry,
     /// What a mirror has read of the registry's topic.
     topic: SourceRegistry,
@@ -296,7 +302,10 @@ impl Site {
         let mutual = TopicOwners { is_mutual: true, has_times: true, ..Default::default() };
         let first = TopicOwners { here: ["t".to_owned()].into(), ..mutual.clone() };
         let second = TopicOwners { source: ["t".to_owned()].into(), ..mutual };
-        (Site { owners: first, ..Default::default() }, Site { owners: second, ..Default::default() })
+        (
+            Site { id: "first", owners: first, ..Default::default() },
+            Site { id: "second", owners: second, ..Default::default() },
+        )
     }
 
     fn write(&mut self, records: &[SchemaRecord]) {
@@ -321,7 +330,10 @@ impl Site {
         let schema = v1::Schema { format: v1::SchemaFormat::Avro.into(), text, ..Default::default() };
         let request =
             v1::RegisterSchemaRequest { subject: subject.into(), schema: Some(schema), ..Default::default() };
-        let change = self.registry.register_beside_source(&request, &AllRights).unwrap();
+        let change = self
+            .registry
+            .register_beside_source(IdBlocks::of_cluster(self.id), &request, &AllRights)
+            .unwrap();
         self.change(change.records);
         change.answer.version.unwrap().id
     }
@@ -463,6 +475,48 @@ fn a_cluster_without_topics_of_its_own_follows_its_source_and_the_next_one_follo
 }
 
 #[test]
+fn a_setting_that_the_source_never_had_is_removed_or_named() {
+    let subjects = ["t-value", "shared", "", "only-here"];
+    for is_failback in [false, true] {
+        let mut primary = Site::default();
+        primary.register("t-value", "a");
+        primary.register("shared", "a");
+        let owners = TopicOwners { source: ["t".to_owned()].into(), has_times: true, ..Default::default() };
+        let mut standby = Site { owners, ..Default::default() };
+        standby.owners.failed_back.extend(is_failback.then(|| "t".to_owned()));
+        for subject in subjects {
+            standby.set_level(subject, v1::Compatibility::None);
+        }
+        assert_eq!(standby.copy(&primary), 0);
+        let stays = subjects.map(|subject| standby.level(subject) == v1::Compatibility::None);
+        assert_eq!(stays, [false, !is_failback, !is_failback, !is_failback]);
+        let named: &[&str] = if is_failback { &[] } else { &["subject \"shared\"", "the registry"] };
+        assert_eq!(Vec::from_iter(standby.last.changed_here), named);
+    }
+}
+
+#[test]
+fn a_permanent_deletion_holds_if_its_id_stays_under_other_numbers_and_the_registry_is_read_only() {
+    let (mut first, mut second) = Site::opposite();
+    first.register("s", "p");
+    let id = second.register("s", "q");
+    second.delete("s", false);
+    assert_eq!(second.register("s", "q"), id);
+    assert_eq!([first.copy(&second), second.copy(&first)], [0; 2]);
+    let read_only = v1::SubjectSettings { mode: v1::SubjectMode::Readonly.into(), ..Default::default() };
+    second.change(vec![Key::Settings("".into()).set(&read_only)]);
+
+    let mut deletion = Draft::new(&first.registry);
+    remove(&mut deletion, first.registry.versions_in_subject("s", id).next().unwrap()).unwrap();
+    first.change(deletion.records);
+    assert_eq!([second.copy(&first), first.copy(&second)], [0; 2]);
+    for registry in [&first.registry, &second.registry] {
+        let live = registry.versions_in_subject("s", id).map(|key| registry.is_live(key));
+        assert_eq!(Vec::from_iter(live), [true]);
+    }
+}
+
+#[test]
 fn an_old_deletion_at_the_source_spares_another_schema_with_that_id() {
     let mut source = Site::default();
     let id = source.register("s", "deleted");
@@ -560,8 +614,8 @@ fn take_step(step: Step, is_towards_active: bool, active: &mut Site, other: &mut
 
 #[test]
 fn a_version_that_a_failover_has_left_behind_never_becomes_the_latest() {
-    let mut first = Site::default();
-    let mut second = Site::default();
+    let mut first = Site { id: "first", ..Default::default() };
+    let mut second = Site { id: "second", ..Default::default() };
     first.register("t-value", "common");
     second.copy(&first);
     let abandoned = first.register("t-value", "abandoned");
