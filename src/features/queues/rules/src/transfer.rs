@@ -112,7 +112,9 @@ impl SavedQueue {
             self.marks.iter().map(|(key, word)| (key.partition(), QueueChange::Marks(*key, Some(*word)))),
         );
         changes.retain(|(at, _)| is_wanted(*at));
-        changes.sort_by_key(|(at, _)| *at);
+        // The first part decides whether the queue is paused, so the partitions with a changed filter come first.
+        let has_one_filter = |at| !self.cursors.get(&at).is_some_and(Cursor::has_changed_filter);
+        changes.sort_by_key(|(at, _)| (has_one_filter(*at), *at));
         if changes.is_empty()
             && !has_no_topic
             && !topics.values().any(|name| value.topics.contains_key(*name))

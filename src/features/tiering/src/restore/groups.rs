@@ -94,7 +94,7 @@ impl Restore<'_> {
         for (id, planned) in &mut topic.offsets.groups {
             let saved = shown_filter(planned.filter());
             let is_chosen = present.unstarted.contains_key(id);
-            let needs_consent = !is_chosen && !self.request.allow_missing;
+            let needs_consent = !is_chosen && !self.may_skip_records;
             let own = present.filters.get(id).map(|filter| filter.text.as_str());
             match own.filter(|own| *own != planned.filter()) {
                 Some("") => topic.refusals.push(refusal(format!(

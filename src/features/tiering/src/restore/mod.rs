@@ -47,7 +47,8 @@ impl Tiering {
         request: Request,
     ) -> CallFuture<'a, Response> {
         Box::pin(async move {
-            let mut job = self.restore_job(caller, request).await?;
+            let may_skip_records = request.allow_missing;
+            let mut job = self.restore_job(caller, request, may_skip_records).await?;
             // A client that misses its deadline asks another broker, which would start a second job.
             let now = Instant::now();
             let wait = caller.cap(now + POLL_TIME * 2).saturating_duration_since(now) / 2;
@@ -67,7 +68,7 @@ impl Tiering {
     ) -> CallFuture<'a, v1::RestoreStoredTopicResponse> {
         Box::pin(async move {
             self.tier()?;
-            let mut job = self.restore_job(caller, request_for_one(request)?).await?;
+            let mut job = self.restore_job(caller, request_for_one(request)?, false).await?;
             let mut response = job.outcome().await?;
             match &response.error {
                 Some(error) => Err(ApiError::from_proto(error)),
@@ -77,20 +78,31 @@ impl Tiering {
     }
 
     /// Finds the job of a request, or starts it.
-    async fn restore_job(self: &Arc<Self>, caller: &Caller, request: Request) -> Result<Job, ApiError> {
+    async fn restore_job(
+        self: &Arc<Self>,
+        caller: &Caller,
+        request: Request,
+        may_skip_records: bool,
+    ) -> Result<Job, ApiError> {
         self.tier()?;
         validate(&request)?;
         let start = |request, progress| {
             let caller = Caller { deadline: None, ..caller.clone() };
-            tokio::spawn(Arc::clone(self).run_restore(caller, request, progress));
+            tokio::spawn(Arc::clone(self).run_restore(caller, request, may_skip_records, progress));
         };
         self.restores.find_or_start(caller.access.owner(), request, start).await
     }
 
     /// Runs a job until it ends, or the broker stops.
-    async fn run_restore(self: Arc<Self>, caller: Caller, request: Request, progress: Progress) {
+    async fn run_restore(
+        self: Arc<Self>,
+        caller: Caller,
+        request: Request,
+        may_skip_records: bool,
+        progress: Progress,
+    ) {
         let Ok(tier) = self.tier() else { return };
-        let restore = Restore { tiering: &self, tier, caller, request, progress };
+        let restore = Restore { tiering: &self, tier, caller, request, may_skip_records, progress };
         let outcome = tokio::select! {
             biased;
             () = self.local.context.shutdown.triggered() => return,
@@ -112,6 +124,8 @@ struct Restore<'a> {
     tier: &'a BrokerTier,
     caller: Caller,
     request: Request,
+    /// Whether the caller accepts groups and queues that return with a later filter or state, and so can skip records.
+    may_skip_records: bool,
     progress: Progress,
 }
 

@@ -41,7 +41,7 @@ impl Restore<'_> {
             }
         }
         let conflicts = self.find_conflicts(&plan.topics, queues).await?;
-        if self.request.allow_missing {
+        if self.may_skip_records {
             for (id, conflict) in conflicts {
                 plan.warnings.push(format!(
                     "the queue {id} keeps its settings, and is paused until you run `thalweg queue resume`: {conflict}"

@@ -109,7 +109,7 @@ impl Restore<'_> {
                     "the queues and delayed records of {} that were removed before {oldest}, if it had any",
                     topic.name
                 ));
-            } else if self.request.allow_missing {
+            } else if self.may_skip_records {
                 topic.warnings.push(lack);
             } else {
                 let message = format!(

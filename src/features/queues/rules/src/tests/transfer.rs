@@ -50,6 +50,26 @@ fn a_queue_that_begins_again_is_paused_if_it_has_run_jobs_with_an_earlier_filter
 }
 
 #[test]
+fn the_first_part_of_a_large_queue_shows_a_changed_filter() {
+    let mut world = World::new(&[(FILTER, "early")]);
+    world.append([None, None]);
+    run_job(&mut world);
+    let unchanged = saved(&mut world, AT.topic, true).saved.cursors[&AT];
+    world.configure(&[(FILTER, "late")]).unwrap();
+    let mut queue = saved(&mut world, AT.topic, true).saved;
+    let changed = queue.cursors[&AT];
+    for partition in 0..=2_000 {
+        let at = TopicIdPartition { partition: PartitionId(partition), ..AT };
+        queue.cursors.insert(at, if partition == 2_000 { changed } else { unchanged });
+    }
+    let parts = queue.into_parts(&BTreeMap::from([(AT.topic, &name("jobs"))]));
+    assert!(parts.len() > 1 && !unchanged.has_changed_filter());
+    assert!(
+        parts[0].iter().any(|change| matches!(change, QueueChange::Cursor(_, Some(one)) if *one == changed))
+    );
+}
+
+#[test]
 fn a_queue_that_resumes_does_not_get_a_later_filter() {
     for id in [AT.topic, TopicId([2; 16])] {
         let mut world = World::new(&[]);
