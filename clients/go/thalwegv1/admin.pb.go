@@ -5436,7 +5436,8 @@ type RestoreStoredTopicsRequest struct {
 	WithoutSchemas bool `protobuf:"varint,8,opt,name=without_schemas,json=withoutSchemas,proto3" json:"without_schemas,omitempty"`
 	// Leave out the saved offsets of groups that the caller may not read. Without this, such a group refuses the restore.
 	SkipDeniedGroups bool `protobuf:"varint,9,opt,name=skip_denied_groups,json=skipDeniedGroups,proto3" json:"skip_denied_groups,omitempty"`
-	// Restore a topic although some of its objects cannot be read.
+	// Restore a topic although some of its objects cannot be read, or a group or queue cannot get its earlier filter or
+	// state back. A queue whose filter may not fit its jobs is paused.
 	AllowMissing bool `protobuf:"varint,10,opt,name=allow_missing,json=allowMissing,proto3" json:"allow_missing,omitempty"`
 	// Restore a topic although all records exceed its saved retention.ms or retention.bytes.
 	AllowExpiry bool `protobuf:"varint,11,opt,name=allow_expiry,json=allowExpiry,proto3" json:"allow_expiry,omitempty"`

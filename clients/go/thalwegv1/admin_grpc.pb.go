@@ -136,7 +136,7 @@ type AdminServiceClient interface {
 	// Lists the topics that the brokers' object store holds, of all clusters that use it.
 	// Errors: UNIMPLEMENTED if the broker has no object store, UNAVAILABLE.
 	ListStoredTopics(ctx context.Context, in *ListStoredTopicsRequest, opts ...grpc.CallOption) (*ListStoredTopicsResponse, error)
-	// Restores one topic as RestoreStoredTopics does with allow_missing, and answers when the job has ended.
+	// Restores one topic as RestoreStoredTopics does, also if objects are missing, and answers when the job has ended.
 	// Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
 	RestoreStoredTopic(ctx context.Context, in *RestoreStoredTopicRequest, opts ...grpc.CallOption) (*RestoreStoredTopicResponse, error)
 	// Creates topics from the object store, with their settings, their schemas and the offsets of their groups. No record
@@ -565,7 +565,7 @@ type AdminServiceServer interface {
 	// Lists the topics that the brokers' object store holds, of all clusters that use it.
 	// Errors: UNIMPLEMENTED if the broker has no object store, UNAVAILABLE.
 	ListStoredTopics(context.Context, *ListStoredTopicsRequest) (*ListStoredTopicsResponse, error)
-	// Restores one topic as RestoreStoredTopics does with allow_missing, and answers when the job has ended.
+	// Restores one topic as RestoreStoredTopics does, also if objects are missing, and answers when the job has ended.
 	// Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
 	RestoreStoredTopic(context.Context, *RestoreStoredTopicRequest) (*RestoreStoredTopicResponse, error)
 	// Creates topics from the object store, with their settings, their schemas and the offsets of their groups. No record

@@ -6881,7 +6881,8 @@ pub struct RestoreStoredTopicsRequest {
     /// Leave out the saved offsets of groups that the caller may not read. Without this, such a group refuses the restore.
     #[prost(bool, tag = "9")]
     pub skip_denied_groups: bool,
-    /// Restore a topic although some of its objects cannot be read.
+    /// Restore a topic although some of its objects cannot be read, or a group or queue cannot get its earlier filter or
+    /// state back. A queue whose filter may not fit its jobs is paused.
     #[prost(bool, tag = "10")]
     pub allow_missing: bool,
     /// Restore a topic although all records exceed its saved retention.ms or retention.bytes.
@@ -7827,7 +7828,7 @@ pub mod admin_service_client {
             let response = crate::unary::call(&mut self.inner, request, path, method, codec).await?;
             Ok(response.map(crate::unary::Incoming::downcast))
         }
-        /// Restores one topic as RestoreStoredTopics does with allow_missing, and answers when the job has ended.
+        /// Restores one topic as RestoreStoredTopics does, also if objects are missing, and answers when the job has ended.
         /// Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
         pub async fn restore_stored_topic(
             &mut self,
@@ -8173,7 +8174,7 @@ pub mod admin_service_server {
             tonic::Response<super::ListStoredTopicsResponse>,
             tonic::Status,
         >;
-        /// Restores one topic as RestoreStoredTopics does with allow_missing, and answers when the job has ended.
+        /// Restores one topic as RestoreStoredTopics does, also if objects are missing, and answers when the job has ended.
         /// Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
         async fn restore_stored_topic(
             &self,

@@ -401,7 +401,7 @@ class AdminServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RestoreStoredTopic(self, request, context):
-        """Restores one topic as RestoreStoredTopics does with allow_missing, and answers when the job has ended.
+        """Restores one topic as RestoreStoredTopics does, also if objects are missing, and answers when the job has ended.
         Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)

@@ -2878,7 +2878,8 @@ export type RestoreStoredTopicsRequest = Message<"thalweg.v1.RestoreStoredTopics
   skipDeniedGroups: boolean;
 
   /**
-   * Restore a topic although some of its objects cannot be read.
+   * Restore a topic although some of its objects cannot be read, or a group or queue cannot get its earlier filter or
+   * state back. A queue whose filter may not fit its jobs is paused.
    *
    * @generated from field: bool allow_missing = 10;
    */
@@ -3999,7 +4000,7 @@ export const AdminService: GenService<{
     output: typeof ListStoredTopicsResponseSchema;
   },
   /**
-   * Restores one topic as RestoreStoredTopics does with allow_missing, and answers when the job has ended.
+   * Restores one topic as RestoreStoredTopics does, also if objects are missing, and answers when the job has ended.
    * Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
    *
    * @generated from rpc thalweg.v1.AdminService.RestoreStoredTopic
