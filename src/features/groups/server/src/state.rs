@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use thalweg_cluster_logs::CallFuture;
+use thalweg_coordinator_client::ids::Ids;
 use thalweg_group_rules::records::GroupValue;
 use thalweg_group_rules::{Change, CommittedOffset, Group, GroupRecord};
 use thalweg_proto::internal::v1::MirroredOffsets;
@@ -134,12 +135,22 @@ async fn check(groups: &Groups, saved: &SavedGroup, topics: &[TopicCopy]) -> Res
     };
     let image = groups.context.metadata.snapshot();
     let is_in_use = |name: &str| image.topic(name).is_some_and(|topic| !topic.awaits_restored_offsets());
-    if present.filter == saved.filter || !present.offsets.iter().any(|one| is_in_use(&one.topic)) {
+    if present.filter == saved.filter {
+        return Ok(());
+    }
+    let (description, _) =
+        call::describe(groups, &caller(), &Ids::STORED.group(&saved.id, "group_id")?).await?;
+    let mut read = Vec::from_iter(present.offsets.iter().map(|one| &one.topic));
+    for member in &description.members {
+        read.extend(member.subscription.iter().flat_map(|subscription| &subscription.topics));
+        read.extend(member.assigned.iter().map(|assigned| &assigned.topic));
+    }
+    if !read.into_iter().any(|name| is_in_use(name)) {
         return Ok(());
     }
     let message = format!(
-        "it was saved with the filter {:?}, and reads other topics here with the filter {:?}; give it the saved one \
-         with `thalweg group configure`, or delete it",
+        "it was saved with the filter {:?}, and reads other topics here with the filter {:?}; delete it, or give \
+         it the saved one with `thalweg group configure`, which then applies to those topics too",
         saved.filter, present.filter
     );
     Err(ApiError::new(ErrorCode::PolicyViolation, message))

@@ -269,8 +269,8 @@ impl Queue {
         let saved = Settings::of(&saved.overrides, saved.is_from_kafka);
         if saved.filter != self.settings.filter {
             let message = format!(
-                "it was saved with {}, and reads other topics here with {}; give it the saved filter with `thalweg \
-                 queue configure`, or delete it",
+                "it was saved with {}, and reads other topics here with {}; delete it, or give it the saved filter \
+                 with `thalweg queue configure`, which then applies to those topics too",
                 shown_filter(&saved),
                 shown_filter(&self.settings)
             );

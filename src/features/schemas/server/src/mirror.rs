@@ -67,7 +67,7 @@ impl Schemas {
         };
         let has_fenced_topic = match topic_of(&image, subject) {
             Some(topic) => is_fenced(topic),
-            None => image.topics().any(is_fenced),
+            None => image.topics().any(is_fenced) && !image.mirrors().values().any(follows_schemas),
         };
         if has_fenced_topic && is_owned_elsewhere(&image, subject) {
             let message = "this cluster is fenced; change the schemas in the cluster that takes its writes";
@@ -98,9 +98,12 @@ fn topic_of<'a>(image: &'a MetadataImage, subject: &str) -> Option<&'a Arc<Topic
     image.topic(subject.strip_suffix("-value").or(subject.strip_suffix("-key"))?)
 }
 
+fn follows_schemas(mirror: &Arc<Mirror>) -> bool {
+    mirror.spec.copies_schemas && !mirror.is_promoted
+}
+
 /// Whether another cluster takes the writes of the topics that can use a subject.
 fn is_owned_elsewhere(image: &MetadataImage, subject: &str) -> bool {
-    let follows_schemas = |mirror: &Arc<Mirror>| mirror.spec.copies_schemas && !mirror.is_promoted;
     let mirror_of = |topic: &TopicImage| image.mirrors().get(&topic.unpromoted_mirror()?.mirror);
     let has_other_owner = |topic: &Arc<TopicImage>| {
         topic.config.replaced_by.is_some() || mirror_of(topic).is_some_and(follows_schemas)

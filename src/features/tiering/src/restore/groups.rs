@@ -102,8 +102,9 @@ impl Restore<'_> {
                      filter with `thalweg group configure`, or delete it"
                 ))),
                 Some(own) if needs_consent => topic.refusals.push(refusal(format!(
-                    "the group {id} was saved with {saved}, and reads other topics here with {}; give it the saved one \
-                     with `thalweg group configure`, or delete it; or pass --allow-missing to keep its present filter",
+                    "the group {id} was saved with {saved}, and reads other topics here with {}; delete it, or give \
+                     it the saved one with `thalweg group configure`, which then applies to those topics too; or pass \
+                     --allow-missing to keep its present filter",
                     shown_filter(own)
                 ))),
                 Some(own) => {

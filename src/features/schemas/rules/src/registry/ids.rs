@@ -62,9 +62,9 @@ impl Registry {
     /// no mirror.
     pub(super) fn id_before_new(&self, blocks: Option<IdBlocks>) -> i32 {
         let Some(blocks) = blocks else { return self.highest_id };
-        let has_given_last = self.highest_id > UNSAVED_IDS
-            && self.schemas.get(&self.highest_id).is_some_and(|last| !last.is_imported);
-        if has_given_last && blocks.position_of(self.highest_id) < BLOCK_IDS - 1 {
+        let is_copied = self.schemas.get(&self.highest_id).is_some_and(|last| last.is_imported);
+        let is_next_in_block = blocks.position_of(self.highest_id.saturating_add(1)) < BLOCK_IDS;
+        if self.highest_id >= UNSAVED_IDS && !is_copied && is_next_in_block {
             self.highest_id
         } else {
             blocks.before_next_block(self.highest_possible_id())

@@ -174,7 +174,12 @@ fn a_standby_gives_no_id_that_its_source_or_another_standby_gives_next() {
     assert_eq!(consecutive, 2 * (40 - 3), "each has used three blocks");
     schema(&mut source, "b", 1, avro(500_001, "B", false));
     assert_eq!(converge(&mut standby.registry, &source), [""; 0]);
-    assert!(Site::default().register("early", "a") > 100_000);
+    let mut early = Site::default();
+    let first = early.register("early", "a");
+    assert!(first > 100_000);
+    early.delete("early", false);
+    early.delete("early", true);
+    assert_eq!(early.register("early", "b"), first + 1);
     assert_eq!(IdBlocks::of_cluster("").before_next_block(i32::MAX - 9), i32::MAX - 9);
 }
 
