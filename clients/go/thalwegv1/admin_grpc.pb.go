@@ -137,6 +137,7 @@ type AdminServiceClient interface {
 	// Errors: UNIMPLEMENTED if the broker has no object store, UNAVAILABLE.
 	ListStoredTopics(ctx context.Context, in *ListStoredTopicsRequest, opts ...grpc.CallOption) (*ListStoredTopicsResponse, error)
 	// Restores one topic as RestoreStoredTopics does, also if objects are missing, and answers when the job has ended.
+	// If a group or queue could skip records, only RestoreStoredTopics with allow_missing restores the topic.
 	// Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
 	RestoreStoredTopic(ctx context.Context, in *RestoreStoredTopicRequest, opts ...grpc.CallOption) (*RestoreStoredTopicResponse, error)
 	// Creates topics from the object store, with their settings, their schemas and the offsets of their groups. No record
@@ -566,6 +567,7 @@ type AdminServiceServer interface {
 	// Errors: UNIMPLEMENTED if the broker has no object store, UNAVAILABLE.
 	ListStoredTopics(context.Context, *ListStoredTopicsRequest) (*ListStoredTopicsResponse, error)
 	// Restores one topic as RestoreStoredTopics does, also if objects are missing, and answers when the job has ended.
+	// If a group or queue could skip records, only RestoreStoredTopics with allow_missing restores the topic.
 	// Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
 	RestoreStoredTopic(context.Context, *RestoreStoredTopicRequest) (*RestoreStoredTopicResponse, error)
 	// Creates topics from the object store, with their settings, their schemas and the offsets of their groups. No record

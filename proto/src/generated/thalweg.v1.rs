@@ -7829,6 +7829,7 @@ pub mod admin_service_client {
             Ok(response.map(crate::unary::Incoming::downcast))
         }
         /// Restores one topic as RestoreStoredTopics does, also if objects are missing, and answers when the job has ended.
+        /// If a group or queue could skip records, only RestoreStoredTopics with allow_missing restores the topic.
         /// Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
         pub async fn restore_stored_topic(
             &mut self,
@@ -8175,6 +8176,7 @@ pub mod admin_service_server {
             tonic::Status,
         >;
         /// Restores one topic as RestoreStoredTopics does, also if objects are missing, and answers when the job has ended.
+        /// If a group or queue could skip records, only RestoreStoredTopics with allow_missing restores the topic.
         /// Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
         async fn restore_stored_topic(
             &self,

@@ -402,6 +402,7 @@ class AdminServiceServicer:
 
     def RestoreStoredTopic(self, request, context):
         """Restores one topic as RestoreStoredTopics does, also if objects are missing, and answers when the job has ended.
+        If a group or queue could skip records, only RestoreStoredTopics with allow_missing restores the topic.
         Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)

@@ -4001,6 +4001,7 @@ export const AdminService: GenService<{
   },
   /**
    * Restores one topic as RestoreStoredTopics does, also if objects are missing, and answers when the job has ended.
+   * If a group or queue could skip records, only RestoreStoredTopics with allow_missing restores the topic.
    * Errors: NOT_FOUND, ALREADY_EXISTS, UNAVAILABLE.
    *
    * @generated from rpc thalweg.v1.AdminService.RestoreStoredTopic
