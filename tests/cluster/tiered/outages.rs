@@ -88,6 +88,8 @@ fn nothing_is_uploaded_to_an_empty_folder_in_the_place_of_the_store() {
     create(&cluster, 1, &AT_ONCE);
     produce(&cluster, 0..10);
     await_empty_disk(cluster.endpoint(1), 0);
+    // The state is saved after the upload. A write that has begun can leave a file in the new folder.
+    let_rounds_pass(2);
     let (folder, away) = (store.url.strip_prefix("file://").unwrap(), tempfile::tempdir().unwrap());
     std::fs::rename(folder, away.path()).unwrap();
     std::fs::create_dir(folder).unwrap();

@@ -53,6 +53,12 @@ impl FolderStore {
         blocking::run(move || self.files_blocking()).await.map_err(failed)?
     }
 
+    /// Returns the result of a write, unless another folder has taken the store's place just before it.
+    async fn confirm_write<T>(&self, result: T) -> Result<T> {
+        self.clone().files().await?;
+        Ok(result)
+    }
+
     fn files_blocking(&self) -> Result<Arc<LocalFileSystem>> {
         let path = self.path.display();
         let inode = self.path.metadata().ok().filter(|found| found.is_dir()).map(|found| found.ino());
@@ -107,7 +113,8 @@ impl fmt::Display for FolderStore {
 #[async_trait]
 impl ObjectStore for FolderStore {
     async fn put_opts(&self, key: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
-        self.clone().files().await?.put_opts(key, payload, options).await
+        let result = self.clone().files().await?.put_opts(key, payload, options).await?;
+        self.confirm_write(result).await
     }
 
     async fn put_multipart_opts(
@@ -115,7 +122,8 @@ impl ObjectStore for FolderStore {
         key: &Path,
         options: PutMultipartOptions,
     ) -> Result<Box<dyn MultipartUpload>> {
-        self.clone().files().await?.put_multipart_opts(key, options).await
+        let upload = self.clone().files().await?.put_multipart_opts(key, options).await?;
+        self.confirm_write(upload).await
     }
 
     async fn get_opts(&self, key: &Path, options: GetOptions) -> Result<GetResult> {
@@ -136,6 +144,7 @@ impl ObjectStore for FolderStore {
     }
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
-        self.clone().files().await?.copy_opts(from, to, options).await
+        self.clone().files().await?.copy_opts(from, to, options).await?;
+        self.confirm_write(()).await
     }
 }
