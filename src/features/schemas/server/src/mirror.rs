@@ -77,7 +77,9 @@ impl Schemas {
     }
 
     fn id_blocks(&self) -> IdBlocks {
-        IdBlocks::of_cluster(self.context.metadata.image().cluster_id().map_or("", |id| &id.0))
+        let image = self.context.metadata.snapshot();
+        let sources = image.mirrors().values().map(|mirror| mirror.spec.source_cluster.as_str());
+        IdBlocks::beside_sources(image.cluster_id().map_or("", |id| &id.0), sources)
     }
 
     /// Keeps new schemas from getting the ids that a source may have used after its last copy.

@@ -28,10 +28,20 @@ pub struct IdBlocks {
 
 impl IdBlocks {
     /// The blocks of the cluster with this id.
-    pub fn of_cluster(cluster_id: &str) -> IdBlocks {
+    pub(super) fn of_cluster(cluster_id: &str) -> IdBlocks {
         let hash = digest(&SHA256, cluster_id.as_bytes());
         let number = u16::from_be_bytes(*hash.as_ref().first_chunk().expect("a SHA-256 has 32 bytes"));
         IdBlocks { first_id: i32::from(number) * BLOCK_IDS % BLOCK_DISTANCE }
+    }
+
+    /// The blocks of a cluster with mirrors from `sources`. If a source with a lower id has the same ones, it takes the next.
+    pub fn beside_sources<'a>(cluster_id: &str, mut sources: impl Iterator<Item = &'a str>) -> IdBlocks {
+        let own = IdBlocks::of_cluster(cluster_id);
+        if sources.any(|source| source < cluster_id && IdBlocks::of_cluster(source) == own) {
+            IdBlocks { first_id: (own.first_id + BLOCK_IDS) % BLOCK_DISTANCE }
+        } else {
+            own
+        }
     }
 
     /// How far an id is from the last start of a block.

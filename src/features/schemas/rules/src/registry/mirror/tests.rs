@@ -183,6 +183,14 @@ fn a_standby_gives_no_id_that_its_source_or_another_standby_gives_next() {
     assert_eq!(IdBlocks::of_cluster("").before_next_block(i32::MAX - 9), i32::MAX - 9);
 }
 
+#[test]
+fn clusters_that_mirror_each_other_have_other_blocks_also_if_their_hashes_meet() {
+    let mut others = (0..).map(|number| format!("cluster-{number}"));
+    let other = others.find(|other| IdBlocks::of_cluster(other) == IdBlocks::of_cluster("first")).unwrap();
+    let blocks = |own: &str, source: &str| IdBlocks::beside_sources(own, [source].into_iter());
+    assert_ne!(blocks("first", &other), blocks(&other, "first"));
+}
+
 /// Registers an Avro schema as a cluster with a mirror does, and returns its id. It can reference a version of `money`.
 fn register_avro(
     registry: &mut Registry,
