@@ -2,6 +2,7 @@
 
 use crate::replica::Snapshot;
 use crate::{Rule, Schemas};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use thalweg_cluster_logs::CallFuture;
 use thalweg_cluster_logs::caller::Caller;
@@ -46,13 +47,14 @@ impl Schemas {
         let image = self.context.metadata.snapshot();
         // A request with an id is part of an import.
         let is_refused = request.id.is_none() && is_owned_elsewhere(&image, &request.subject);
-        let has_mirror = image.mirrors().values().any(|mirror| mirror.spec.copies_schemas);
-        let blocks = self.id_blocks();
+        let sources = sources_of_schemas(&image);
+        let has_mirror = !sources.is_empty();
+        let blocks = IdBlocks::beside_sources(cluster_id(&image), &sources);
         move |registry: &Registry, request: &v1::RegisterSchemaRequest, rights: &dyn Rights| {
             if is_refused {
                 registry.register_without_change(request, rights)
             } else if has_mirror {
-                registry.register_beside_source(blocks, request, rights)
+                registry.register_beside_source(blocks.clone(), request, rights)
             } else {
                 registry.register(request, rights)
             }
@@ -76,12 +78,6 @@ impl Schemas {
         Ok(())
     }
 
-    fn id_blocks(&self) -> IdBlocks {
-        let image = self.context.metadata.snapshot();
-        let sources = image.mirrors().values().map(|mirror| mirror.spec.source_cluster.as_str());
-        IdBlocks::beside_sources(image.cluster_id().map_or("", |id| &id.0), sources)
-    }
-
     /// Keeps new schemas from getting the ids that a source may have used after its last copy.
     pub fn skip_uncopied_ids<'a>(&'a self, caller: &'a Caller) -> CallFuture<'a, ()> {
         Box::pin(async move {
@@ -90,9 +86,22 @@ impl Schemas {
             } else {
                 Registry::default().highest_possible_id()
             };
-            self.skip_ids(caller, self.id_blocks().before_next_block(last)).await
+            let image = self.context.metadata.snapshot();
+            // A cluster without blocks registers nothing, but must be able to take over.
+            let blocks = IdBlocks::beside_sources(cluster_id(&image), &sources_of_schemas(&image));
+            self.skip_ids(caller, blocks.map_or(last, |blocks| blocks.before_next_block(last))).await
         })
     }
+}
+
+fn cluster_id(image: &MetadataImage) -> &str {
+    image.cluster_id().map_or("", |id| &id.0)
+}
+
+/// The ids of the clusters whose schemas a mirror copies, or has copied until its promotion.
+fn sources_of_schemas(image: &MetadataImage) -> BTreeSet<&str> {
+    let specs = image.mirrors().values().map(|mirror| &mirror.spec);
+    specs.filter(|spec| spec.copies_schemas).map(|spec| spec.source_cluster.as_str()).collect()
 }
 
 /// The topic whose keys or values a subject is for.

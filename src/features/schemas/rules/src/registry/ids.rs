@@ -1,11 +1,12 @@
 //! Keeps the ids of two states of a registry apart. Records and running producers keep an id even if the
 //! registry that gave it is lost.
 
-use super::Registry;
 use super::records::Key;
 use super::register::is_same;
+use super::{Registry, forbidden};
 use ring::digest::{SHA256, digest};
 use std::collections::BTreeSet;
+use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::{SchemaRecord, StoredSchema, StoredSchemaVersion};
 use thalweg_types::Timestamp;
 use thalweg_types::access::MAX_FREELY_IMPORTED_ID;
@@ -14,34 +15,59 @@ use thalweg_types::access::MAX_FREELY_IMPORTED_ID;
 const UNSAVED_IDS: i32 = 100_000;
 /// The number of consecutive ids in a block of [`IdBlocks`].
 const BLOCK_IDS: i32 = 16;
-/// The distance between the starts of two blocks of one cluster.
-const BLOCK_DISTANCE: i32 = BLOCK_IDS * 8_192;
+/// The number of series of blocks. A cluster uses one of them.
+const SERIES: u32 = 8_192;
+/// The series that a hash alone can select. The others are spare, two for each bit of a hash.
+const HASHED_SERIES: u32 = SERIES - 2 * u64::BITS;
+/// The distance between the starts of two blocks of one series.
+const BLOCK_DISTANCE: i32 = BLOCK_IDS * SERIES as i32;
 /// The beginning of 2026.
 const CLOCK_START: Timestamp = Timestamp(1_767_225_600_000);
 
-/// The ids that a cluster with a mirror gives out: every 8,192nd block, chosen by the cluster's id. So two clusters give
-/// out different ids, also while neither hears of the other.
+/// The ids that a cluster with a mirror gives out: every 8,192nd block, chosen by the hash of the cluster's id. A cluster
+/// and its source never have the same ones, also while neither hears of the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IdBlocks {
     first_id: i32,
 }
 
+fn hash_of(cluster_id: &str) -> u64 {
+    let hash = digest(&SHA256, cluster_id.as_bytes());
+    u64::from_be_bytes(*hash.as_ref().first_chunk().expect("a SHA-256 has 32 bytes"))
+}
+
 impl IdBlocks {
-    /// The blocks of the cluster with this id.
-    pub(super) fn of_cluster(cluster_id: &str) -> IdBlocks {
-        let hash = digest(&SHA256, cluster_id.as_bytes());
-        let number = u16::from_be_bytes(*hash.as_ref().first_chunk().expect("a SHA-256 has 32 bytes"));
-        IdBlocks { first_id: i32::from(number) * BLOCK_IDS % BLOCK_DISTANCE }
+    fn of_series(series: u32) -> IdBlocks {
+        IdBlocks { first_id: series as i32 * BLOCK_IDS }
     }
 
-    /// The blocks of a cluster with mirrors from `sources`. If a source with a lower id has the same ones, it takes the next.
-    pub fn beside_sources<'a>(cluster_id: &str, mut sources: impl Iterator<Item = &'a str>) -> IdBlocks {
-        let own = IdBlocks::of_cluster(cluster_id);
-        if sources.any(|source| source < cluster_id && IdBlocks::of_cluster(source) == own) {
-            IdBlocks { first_id: (own.first_id + BLOCK_IDS) % BLOCK_DISTANCE }
-        } else {
-            own
+    /// The blocks that the hash of this cluster id selects.
+    pub(super) fn of_cluster(cluster_id: &str) -> IdBlocks {
+        IdBlocks::of_series((hash_of(cluster_id) % u64::from(HASHED_SERIES)) as u32)
+    }
+
+    /// The blocks of a cluster that copies the schemas of `sources`.
+    ///
+    /// If the hash of its source selects the same ones, it takes a spare series: that of the first bit in which the two
+    /// hashes differ, and of its own value there. The source can have a spare series too, but if that is for the same bit,
+    /// it is for the other value.
+    ///
+    /// Errors: `POLICY_VIOLATION` if it needs a spare series and has a second source, which could have the same one.
+    pub fn beside_sources(cluster_id: &str, sources: &BTreeSet<&str>) -> Result<IdBlocks, ApiError> {
+        let hashed = IdBlocks::of_cluster(cluster_id);
+        let Some(source) = sources.iter().find(|source| IdBlocks::of_cluster(source) == hashed) else {
+            return Ok(hashed);
+        };
+        let own = hash_of(cluster_id);
+        let bit = (own ^ hash_of(source)).trailing_zeros();
+        if sources.len() > 1 || bit == u64::BITS {
+            return Err(forbidden(format!(
+                "this cluster could give out the same schema ids as one of its sources; delete the mirror of cluster \
+                 {source}, or let only one mirror copy schemas"
+            )));
         }
+        let value = u32::from(own & (1 << bit) != 0);
+        Ok(IdBlocks::of_series(HASHED_SERIES + 2 * bit + value))
     }
 
     /// How far an id is from the last start of a block.

@@ -26,10 +26,11 @@ impl Registry {
         self.register_in(None, request, rights)
     }
 
-    /// Like [`Self::register`], in a cluster whose mirror copies, or has copied, the schemas of another one.
+    /// Like [`Self::register`], in a cluster whose mirror copies, or has copied, the schemas of another one. An error
+    /// in `blocks` refuses only a schema that needs a new id.
     pub fn register_beside_source(
         &self,
-        blocks: IdBlocks,
+        blocks: Result<IdBlocks, ApiError>,
         request: &v1::RegisterSchemaRequest,
         rights: &dyn Rights,
     ) -> Result<Change<v1::RegisterSchemaResponse>, ApiError> {
@@ -56,7 +57,7 @@ impl Registry {
 
     fn register_in(
         &self,
-        blocks: Option<IdBlocks>,
+        blocks: Option<Result<IdBlocks, ApiError>>,
         request: &v1::RegisterSchemaRequest,
         rights: &dyn Rights,
     ) -> Result<Change<v1::RegisterSchemaResponse>, ApiError> {
@@ -156,7 +157,7 @@ impl Registry {
         request: &v1::RegisterSchemaRequest,
         mut candidate: Candidate,
         level: Compatibility,
-        blocks: Option<IdBlocks>,
+        blocks: Option<Result<IdBlocks, ApiError>>,
         rights: &dyn Rights,
     ) -> Result<Change<v1::RegisterSchemaResponse>, ApiError> {
         let (subject, number) = (request.subject.as_str(), self.next_number(&request.subject)?);
@@ -199,13 +200,20 @@ impl Registry {
         });
         let known = self.id_of_deleted_keys(subject, &candidate).or(known);
         warnings.extend(known.and_then(|id| self.inexact_match_warning(&candidate, id)));
+        let id = match known {
+            Some(id) => id,
+            None => self.new_id(blocks.transpose()?)?,
+        };
+        let version = StoredSchemaVersion { id, is_deleted: false };
+        self.write((subject.into(), number), version, stored, warnings)
+    }
+
+    fn new_id(&self, blocks: Option<IdBlocks>) -> Result<i32, ApiError> {
         let highest = match planted(Bug::SchemaIdReturns) {
             true => self.schemas.get_max().map_or(0, |(id, _)| *id),
             false => self.id_before_new(blocks),
         };
-        let id = known.or(highest.checked_add(1)).ok_or_else(|| forbidden("all ids are used".to_owned()))?;
-        let version = StoredSchemaVersion { id, is_deleted: false };
-        self.write((subject.into(), number), version, stored, warnings)
+        highest.checked_add(1).ok_or_else(|| forbidden("all ids are used".to_owned()))
     }
 
     pub(super) fn next_number(&self, subject: &str) -> Result<i32, ApiError> {

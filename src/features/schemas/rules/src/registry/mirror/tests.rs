@@ -184,11 +184,37 @@ fn a_standby_gives_no_id_that_its_source_or_another_standby_gives_next() {
 }
 
 #[test]
-fn clusters_that_mirror_each_other_have_other_blocks_also_if_their_hashes_meet() {
-    let mut others = (0..).map(|number| format!("cluster-{number}"));
-    let other = others.find(|other| IdBlocks::of_cluster(other) == IdBlocks::of_cluster("first")).unwrap();
-    let blocks = |own: &str, source: &str| IdBlocks::beside_sources(own, [source].into_iter());
-    assert_ne!(blocks("first", &other), blocks(&other, "first"));
+fn a_cluster_never_has_the_blocks_of_its_source_also_if_their_hashes_meet() {
+    let hashed = IdBlocks::of_cluster("first");
+    let ids = (0..).map(|number| format!("cluster-{number}"));
+    let alike = Vec::from_iter(ids.filter(|id| IdBlocks::of_cluster(id) == hashed).take(6));
+    let blocks = |own: &str, source: &str| IdBlocks::beside_sources(own, &[source].into()).unwrap();
+    for own in &alike {
+        for source in alike.iter().filter(|source| *source != own) {
+            assert_ne!(blocks(own, source), blocks(source, "unrelated"));
+            // The source mirrors this cluster, or a third one.
+            for further in alike.iter().filter(|further| *further != source) {
+                assert_ne!(blocks(own, source), blocks(source, further));
+            }
+        }
+    }
+
+    let undecided = IdBlocks::beside_sources("first", &[alike[0].as_str(), "unrelated"].into());
+    let mut registry = Registry::default();
+    let request = |subject: &str, text: &str| v1::RegisterSchemaRequest {
+        subject: subject.to_owned(),
+        schema: Some(v1::Schema {
+            format: v1::SchemaFormat::Avro.into(),
+            text: text.to_owned(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let id = register_avro(&mut registry, "first", "a", &json!("int"), None);
+    let known = registry.register_beside_source(undecided.clone(), &request("b", r#""int""#), &AllRights);
+    assert_eq!(known.unwrap().answer.version.unwrap().id, id);
+    let new = registry.register_beside_source(undecided, &request("b", r#""long""#), &AllRights);
+    assert!(new.is_err_and(|error| error.message.contains(&alike[0])));
 }
 
 /// Registers an Avro schema as a cluster with a mirror does, and returns its id. It can reference a version of `money`.
@@ -209,7 +235,7 @@ fn register_avro(
     let request =
         v1::RegisterSchemaRequest { subject: subject.into(), schema: Some(schema), ..Default::default() };
     let change =
-        registry.register_beside_source(IdBlocks::of_cluster(cluster), &request, &AllRights).unwrap();
+        registry.register_beside_source(Ok(IdBlocks::of_cluster(cluster)), &request, &AllRights).unwrap();
     change.records.iter().for_each(|record| registry.apply(record).unwrap());
     change.answer.version.unwrap().id
 }
@@ -345,7 +371,7 @@ impl Site {
             v1::RegisterSchemaRequest { subject: subject.into(), schema: Some(schema), ..Default::default() };
         let change = self
             .registry
-            .register_beside_source(IdBlocks::of_cluster(self.id), &request, &AllRights)
+            .register_beside_source(Ok(IdBlocks::of_cluster(self.id)), &request, &AllRights)
             .unwrap();
         self.change(change.records);
         change.answer.version.unwrap().id
