@@ -62,6 +62,12 @@ fn lost_offsets_return_by_themselves_and_members_wait_for_the_store() {
     // The group's next offset belongs to output that only the lost disk has.
     cluster.create_topic("output", 1, &["remote.storage.enable=true"]);
     cluster.cli(&["produce", "output"]).input("result\n").run().ok();
+    // No checkpoint has the first filter of this group, because they leave out untiered topics.
+    cluster.create_topic("untiered", 1, &[]);
+    cluster.ok("group reset-offsets young --topic untiered --to-offset 0 --execute");
+    cluster.ok("group configure young --filter value=later");
+    cluster.ok("group reset-offsets young --topic t --to-offset 50 --execute");
+    await_checkpoint(&store, &["value=later"]);
     cluster.cli(&["consume", "t", "--group", "g", "--until-end"]).run().ok();
     let description = store.objects("log")[0].ancestors().nth(2).unwrap().join("topic");
     eventually("the new offset is saved", || {
@@ -82,13 +88,19 @@ fn lost_offsets_return_by_themselves_and_members_wait_for_the_store() {
     await_problem(&cluster, "--unclean");
     elect("__consumer_offsets");
     elect("output");
+    elect("untiered");
     let mut member = join(&cluster);
     await_problem(&cluster, "groups have lost their offsets");
 
     manifests.iter().for_each(|file| fs::rename(file.with_extension("hidden"), file).unwrap());
     elect("t");
     assert_reads(&mut member, 60..100);
+
+    await_problem(&cluster, "the group young must begin again");
+    cluster.ok("group configure young --filter value=first");
     await_health(&cluster);
+    assert_eq!(cluster.json("group configure young")["filter"], "value=first");
+    assert_eq!(cluster.json("group describe young")["partitions"][0]["current_offset"], 0);
 }
 
 #[test]
