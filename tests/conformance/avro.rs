@@ -45,7 +45,12 @@ impl Driver {
         let schema = Some(proto::Schema { text: schema.to_owned(), ..Default::default() });
         let request = proto::RegisterSchemaRequest { subject: subject.clone(), schema, ..Default::default() };
         admin.register_schema(&request).await?;
-        let request = proto::EncodeValuesRequest { subject, json: vec![json.into()], ..Default::default() };
+        let request = proto::EncodeValuesRequest {
+            subject,
+            json: vec![json.into()],
+            avro_base64: true,
+            ..Default::default()
+        };
         Ok(admin.encode_values(&request).await?.values.remove(0).into())
     }
 }

@@ -127,7 +127,7 @@ def compare(server: Server, subject: str, values: list[Value], written: list[byt
         for line, value in zip(lines, values, strict=True):
             if not agrees(json.loads(line, parse_float=decimal.Decimal)["value"], getattr(value, form)):
                 raise Failure(f"{line} should have {getattr(value, form)}")
-        copies = server.read_bytes(server.write(f"&encode&subject={subject}", lines))
+        copies = server.read_bytes(server.write(f"&encode&avro_base64&subject={subject}", lines))
         for line, copy, original in zip(lines, copies, written, strict=True):
             if copy != original:
                 raise Failure(f"{line} is encoded as {copy!r}, and was {original!r}")

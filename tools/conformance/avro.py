@@ -217,7 +217,7 @@ def avro_reader_schema(trial: Trial) -> None:
         file = Path(folder) / "old.avsc"
         file.write_text(json.dumps(record("R", *(field(name, change.writer) for name, change in old.items()))))
         trial.cluster.run(f"schema register {topic}-value {file}")
-    trial.cluster.run(f"produce {topic} --encode", json.dumps({name: change.written for name, change in old.items()}))
+    trial.cluster.run(f"produce {topic} --encode --avro-base64", json.dumps({name: change.written for name, change in old.items()}))
     # Each reader has one field, and skips all the others.
     lines = {
         name: {

@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import type { DecodedData } from "../../gen/schema_pb.js";
 import { schemas, toFailure } from "../api.js";
 import type { Part } from "../schema.js";
-import { Field, type Values } from "../ui/form.js";
+import { Field, Tick, type Values } from "../ui/form.js";
 
 /** The schema of a part: none, that of the subject `TOPIC-PART`, or that of a subject which the user names. */
 export type Encoding = "none" | "usual" | "other";
@@ -54,6 +54,7 @@ export function EncodingFields({ part, usual, origin, encoding, onChange }: Enco
               autocapitalize="none"
             />
           </Field>
+          <Tick name={`${part}-base64`} label="Avro bytes are base64" />
         </>
       )}
     </fieldset>
@@ -74,7 +75,7 @@ export async function encode(
   const schema = version ? {} : { schemaId: origin?.schemaId, schemaGuid: origin?.schemaGuid };
   const origins = origin ? [{ ...schema, message: origin.message }] : [];
   const target = { subject, version: version ? Number(version) : undefined, message, forKeys: part === "key" };
-  const request = { ...target, json: [data], origins };
+  const request = { ...target, json: [data], origins, avroBase64: Boolean(values[`${part}-base64`]) };
   const answer = await schemas.encodeValues(request).catch((error: unknown) => {
     // The request has one text, so its index says nothing.
     throw new Error(`The ${part} cannot be encoded: ${toFailure(error).message.replace(/^record at index 0: /, "")}`);

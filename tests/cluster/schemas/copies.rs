@@ -84,6 +84,15 @@ async fn input_can_be_formatted_be_an_array_and_have_any_line_end() {
         days
     );
 
+    api.create_topic("files", 1, &[]).await;
+    register(dev.cli(&[]), "files-value", r#""bytes""#);
+    let base64 = r#""dGVzdA==""#;
+    produce("files", &[], base64).refused(&["--avro-base64"]);
+    produce("files", &["--avro-base64"], base64).ok();
+    assert_eq!(web.call("POST /topics/files/records?encode", &[], base64).await.status, 400);
+    assert_eq!(web.call("POST /topics/files/records?encode&avro_base64", &[], base64).await.status, 200);
+    assert_eq!(decoded(dev.cli(&[]), "files").text(), format!("{base64}\n").repeat(2));
+
     api.create_topic("log", 1, &[]).await;
     register(dev.cli(&[]), "log-value", r#""string""#);
     let undecoded = r#"{"value": "bytes", "value_problem": "why"}"#;

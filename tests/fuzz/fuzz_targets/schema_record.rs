@@ -58,6 +58,7 @@ fn encode((registry, codecs): &Schemas, json: &[u8], origin: v1::DataOrigin) -> 
         subject: "t-value".into(),
         json: vec![json.to_vec().into()],
         origins: vec![origin],
+        avro_base64: true,
         ..Default::default()
     };
     Some(Encoder::serve(registry, codecs, &request, &AllRights).ok()?.values[0].to_vec())

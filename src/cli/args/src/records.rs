@@ -184,6 +184,10 @@ pub struct EncodingArgs {
     /// Like --message, for the keys
     #[arg(long, env = "THALWEG_KEY_SCHEMA_MESSAGE", value_name = "NAME")]
     pub key_message: Option<String>,
+    /// The JSON to encode has Avro's bytes in base64. Without this flag they are refused, because Avro's own JSON has
+    /// one character for each byte
+    #[arg(long, env = "THALWEG_AVRO_BASE64", value_parser = FalseyValueParser::new())]
+    pub avro_base64: bool,
 }
 
 /// Format of the input of `produce`.

@@ -52,7 +52,18 @@ impl Encoding {
     pub(crate) fn parse(query: &mut Query) -> Result<Encoding, HttpError> {
         let key = parse_part(query, ["encode_key", "key_subject", "key_schema_version", "key_message"])?;
         let value = parse_part(query, ["encode", "subject", "schema_version", "message"])?;
-        Ok(Encoding([key, value]))
+        let avro_base64 = query.flag("avro_base64")?.unwrap_or(false);
+        let mut templates = [key, value];
+        if avro_base64 && templates.iter().all(Option::is_none) {
+            return Err(HttpError::invalid(
+                "avro_base64 is set, but encoding is off",
+                "add encode or encode_key",
+            ));
+        }
+        for template in templates.iter_mut().flatten() {
+            template.avro_base64 = avro_base64;
+        }
+        Ok(Encoding(templates))
     }
 
     /// Whether the keys and the values are encoded.

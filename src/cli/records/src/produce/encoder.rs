@@ -31,6 +31,7 @@ impl Encoder {
                     version,
                     message: message.clone().unwrap_or_default(),
                     for_keys: part == "key",
+                    avro_base64: args.encoding.avro_base64,
                     ..Default::default()
                 };
                 is_wanted.then(|| TextEncoder::new(template))

@@ -32,13 +32,19 @@ impl Schemas {
         if form == v1::DataForm::Unspecified {
             return Err(ApiError::invalid("form", "set its form, to say whether you send payloads or JSON"));
         }
-        let v1::Encoding { mut subject, version, message, .. } = encoding;
+        let v1::Encoding { mut subject, version, message, avro_base64, .. } = encoding;
         if subject.is_empty() {
             subject = format!("{topic}-{part}");
         }
         let for_keys = part == Part::Key;
-        let mut schema =
-            v1::EncodeValuesRequest { subject, version, message, for_keys, ..Default::default() };
+        let mut schema = v1::EncodeValuesRequest {
+            subject,
+            version,
+            message,
+            for_keys,
+            avro_base64,
+            ..Default::default()
+        };
         let mut all = data_to_encode(part, records)?;
         let mut rest = &mut all[..];
         let mut bytes = 0;

@@ -3,7 +3,7 @@
 use super::binary::{Reader, write_bytes};
 use super::print::Definitions;
 use super::types::{Kind, ROOT, Types};
-use super::{build, digits, from_json, json_of, resolve, to_json};
+use super::{BytesForm, build, digits, from_json, json_of, resolve, to_json};
 use crate::data::{Fault, JsonOutput, Steps, Times, zigzag};
 use crate::parsed::Referenced;
 use std::io;
@@ -66,8 +66,14 @@ impl Codec {
     }
 
     /// Appends the encoding of a JSON text.
-    pub(crate) fn encode(&self, json: &str, steps: &mut Steps, out: &mut Vec<u8>) -> Result<(), Fault> {
-        let encoded = from_json::encode(&self.types, json, steps)?;
+    pub(crate) fn encode(
+        &self,
+        json: &str,
+        bytes_form: BytesForm,
+        steps: &mut Steps,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Fault> {
+        let encoded = from_json::encode(&self.types, json, bytes_form, steps)?;
         out.extend_from_slice(self.payload_of(&encoded)?);
         Ok(())
     }

@@ -20,6 +20,7 @@ mod types;
 
 pub(crate) use compare::compare;
 pub(crate) use data::Codec;
+pub(crate) use from_json::BytesForm;
 pub(crate) use meaning::misreadings;
 pub(crate) use print::{may_have_ambiguous_name, type_names};
 pub(crate) use types::Types;

@@ -1,6 +1,6 @@
 //! Legacy schemas, unions, exact numbers, times and misreadings. In all texts, `'` stands for `"`.
 
-use super::Codec;
+use super::{BytesForm, Codec};
 use crate::compare::Budget;
 use crate::data::{Steps, Times};
 use crate::meaning::ReaderIs;
@@ -31,10 +31,14 @@ fn codec(schema: &str) -> Codec {
     Codec::of(&json(schema), &[]).unwrap()
 }
 
-fn encode(schema: &str, value: &str) -> Result<Vec<u8>, String> {
+fn encode_with(bytes_form: BytesForm, schema: &str, value: &str) -> Result<Vec<u8>, String> {
     let mut out = Vec::new();
-    codec(schema).encode(&json(value), &mut Steps::default(), &mut out).map_err(|fault| fault.to_string())?;
-    Ok(out)
+    let result = codec(schema).encode(&json(value), bytes_form, &mut Steps::default(), &mut out);
+    result.map(|()| out).map_err(|fault| fault.to_string())
+}
+
+fn encode(schema: &str, value: &str) -> Result<Vec<u8>, String> {
+    encode_with(BytesForm::Base64, schema, value)
 }
 
 /// The value after it was encoded and decoded. Checks that this form has the same encoding.
@@ -158,23 +162,45 @@ fn a_decimal_in_quotes_is_refused_because_it_can_be_avros_own_json() {
 }
 
 #[test]
-fn bytes_are_refused_in_a_text_that_shows_to_be_avros_own_json() {
-    let why = "as Avro's own JSON does";
-    assert_refused("['null','bytes']", "{'bytes':'abcd'}", why);
-    assert_refused("{'type':'fixed','name':'F','size':4}", "'abcd'", "4 bytes in base64");
-    let file = record("File", &[("data", "'bytes'"), ("name", "['null','string']")]);
-    for schema in [&file, &format!("['null',{file}]")] {
-        assert_refused(schema, "{'data':'abcd','name':{'string':'a'}}", why);
-        assert_eq!(
-            again(schema, "{'data':'','name':{'string':'a'}}", Times::Plain),
-            "{'data':'','name':'a'}"
-        );
-        assert_eq!(again(schema, "{'data':'abcd','name':'a'}", Times::Plain), "{'data':'abcd','name':'a'}");
+fn bytes_are_refused_unless_the_writer_says_that_they_are_base64() {
+    for (of, value, path) in [
+        ("'bytes'", "'test'", "field data:"),
+        ("['null','bytes']", "'test'", "field data:"),
+        ("['null','bytes']", "{'bytes':'test'}", "field data:"),
+        ("['string','bytes']", "{'bytes':'test'}", "field data:"),
+        ("['null',{'type':'array','items':'bytes'}]", "['','test']", "field data[1]:"),
+        ("{'type':'map','values':'bytes'}", "{'a':'test'}", "field data.a:"),
+    ] {
+        let schema = record("File", &[("data", of)]);
+        let value = format!("{{'data':{value}}}");
+        // The second text is no base64.
+        for text in ["test", "a b"] {
+            let error = encode_with(BytesForm::Unknown, &schema, &value.replace("test", text)).unwrap_err();
+            assert!(error.starts_with(path), "{error}");
+            assert!(error.contains("--avro-base64") && error.contains("in the console"), "{error}");
+        }
+        assert!(encode(&schema, &value).unwrap().windows(4).any(|part| part == b"\x06\xb5\xeb\x2d"));
     }
+    // The refusal does not make a union choose another branch.
+    encode_with(BytesForm::Unknown, "['bytes','string']", "'test'").unwrap_err();
+}
 
-    // A branch that was only tried does not count.
-    let other = record("Note", &[("data", "'string'"), ("name", "['null','int']")]);
-    encode(&format!("[{file},{other}]"), "{'data':'abcd','name':{'int':1}}").unwrap();
+#[test]
+fn bytes_with_only_one_meaning_need_no_choice() {
+    let with_default = record("R", &[("a", "'bytes','default':'test'")]);
+    for (schema, value, encoded) in [
+        ("['null','bytes']", "''", &b"\x02\0"[..]),
+        ("['bytes','string']", "'a b'", b"\x02\x06a b"),
+        (decimal(4, 2).as_str(), "0.01", b"\x01"),
+        (with_default.as_str(), "{}", b"\x08test"),
+        ("{'type':'fixed','name':'F','size':4}", "'dGVzdA=='", b"test"),
+    ] {
+        assert_eq!(encode_with(BytesForm::Unknown, schema, value).unwrap(), encoded);
+    }
+    for size in 1..=12 {
+        let fixed = format!("{{'type':'fixed','name':'F','size':{size}}}");
+        assert_refused(&fixed, &format!("'{}'", "A".repeat(size)), "bytes in base64");
+    }
 }
 
 #[test]
@@ -285,7 +311,7 @@ fn floats_of_each_size_return_from_their_json() {
     for bits in (0..f32::INFINITY.to_bits()).step_by(100_003) {
         let shown = codec.decode(&bits.to_le_bytes(), Times::Plain, &mut Steps::default()).unwrap();
         let mut encoded = Vec::new();
-        codec.encode(&shown, &mut Steps::default(), &mut encoded).unwrap();
+        codec.encode(&shown, BytesForm::Unknown, &mut Steps::default(), &mut encoded).unwrap();
         assert_eq!(encoded, bits.to_le_bytes(), "{shown}");
     }
 }

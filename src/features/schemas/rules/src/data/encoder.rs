@@ -5,6 +5,7 @@ use super::codecs::Codecs;
 use super::framing::prefix;
 use super::turn::Turn;
 use super::{Fault, Formats, MAX_JSON_BYTES, Steps, Times};
+use crate::avro::BytesForm;
 use crate::registry::has_keys;
 use crate::{Registry, Rights, shortened};
 use bytes::Bytes;
@@ -38,6 +39,8 @@ struct Target {
     prefix: Vec<u8>,
     /// Whether equal data must get equal bytes.
     is_key: bool,
+    /// For Avro: the form of `bytes` in JSON.
+    bytes_form: BytesForm,
     /// How an error names the schema.
     label: String,
 }
@@ -126,7 +129,13 @@ impl Encoder<'_> {
             _ => return Err(ApiError::invalid("message", "only a schema in Protobuf has messages")),
         };
         let is_key = self.request.for_keys || has_keys(&self.request.subject);
-        Ok(Target { codec, message, prefix, is_key, label })
+        Ok(Target { codec, message, prefix, is_key, bytes_form: self.bytes_form(origin), label })
+    }
+
+    fn bytes_form(&self, origin: &v1::DataOrigin) -> BytesForm {
+        // The JSON of a copy comes from our decoding, and so does that of a key's payload.
+        let is_decoded = !origin.schema_guid.is_empty() || !self.request.payloads.is_empty();
+        if self.request.avro_base64 || is_decoded { BytesForm::Base64 } else { BytesForm::Unknown }
     }
 
     /// Refuses a version that would move keys without the writer's choice. The registry guards the subjects `TOPIC-key`
@@ -275,7 +284,7 @@ impl Target {
         let text =
             str::from_utf8(json).map_err(|_| Fault::new("it is not UTF-8"))?.trim_start_matches('\u{feff}');
         match &*self.codec {
-            Codec::Avro(codec) => codec.encode(text, steps, &mut out)?,
+            Codec::Avro(codec) => codec.encode(text, self.bytes_form, steps, &mut out)?,
             Codec::Protobuf(codec) => codec.encode(self.message, text, steps, &mut out)?,
             Codec::Json(codec) => {
                 codec.check(text.as_bytes(), Formats::Ignored, steps)?;

@@ -63,8 +63,13 @@ impl Topic {
 
     fn encode_as(&self, message: &str, json: &str) -> Result<Vec<u8>, String> {
         let (subject, json) = ("t-value".to_owned(), vec![json.to_owned().into()]);
-        let request =
-            v1::EncodeValuesRequest { subject, message: message.into(), json, ..Default::default() };
+        let request = v1::EncodeValuesRequest {
+            subject,
+            message: message.into(),
+            json,
+            avro_base64: true,
+            ..Default::default()
+        };
         Ok(Encoder::serve(&self.0, &self.1, &request, &Prefix("")).map_err(|error| error.message)?.values[0]
             .to_vec())
     }

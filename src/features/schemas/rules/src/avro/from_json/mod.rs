@@ -13,16 +13,36 @@ use serde_json::value::RawValue;
 /// The most bytes of an encoded value. Defaults can make it much longer than its JSON.
 const MAX_ENCODED_BYTES: usize = 2 * MAX_JSON_BYTES;
 
+/// How a writer chooses [`BytesForm::Base64`].
+const BASE64_OPTION: &str = "--avro-base64 on the command line, avro_base64 over HTTP and gRPC, \"Avro bytes are base64\" in the console";
+
+/// The form in which a writer's JSON has the type `bytes`.
+///
+/// "test" is three bytes in base64, and four in Avro's own JSON. The type `fixed` needs no choice, because base64 always
+/// has more characters than bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BytesForm {
+    /// The writer has not said it, so only empty bytes are accepted.
+    Unknown,
+    /// Base64, as decoding prints it.
+    Base64,
+}
+
 /// The encoding of a field's default.
 pub(super) fn encode_default(types: &Types, field: &Field, steps: &mut Steps) -> Result<Vec<u8>, Fault> {
-    let mut writer = Writer::new(types, steps);
+    let mut writer = Writer::new(types, BytesForm::Unknown, steps);
     writer.default(field, 0)?;
     Ok(writer.out)
 }
 
 /// If the schema is a string, the text needs no quotes.
-pub(super) fn encode(types: &Types, text: &str, steps: &mut Steps) -> Result<Vec<u8>, Fault> {
-    let mut writer = Writer::new(types, steps);
+pub(super) fn encode(
+    types: &Types,
+    text: &str,
+    bytes_form: BytesForm,
+    steps: &mut Steps,
+) -> Result<Vec<u8>, Fault> {
+    let mut writer = Writer::new(types, bytes_form, steps);
     let json = serde_json::from_str::<&RawValue>(text).map(RawValue::get);
     let is_quoted = json.as_ref().is_ok_and(|json| json.starts_with('"'));
     if matches!(types[ROOT].kind, Kind::String) && !is_quoted {
@@ -30,44 +50,29 @@ pub(super) fn encode(types: &Types, text: &str, steps: &mut Steps) -> Result<Vec
     } else {
         writer.value(ROOT, json.map_err(|error| Fault::new(format!("it is not JSON: {error}")))?, 0)?;
     }
-    if writer.signs.has_base64 && writer.signs.names_only_branch {
-        return Err(Fault::new(
-            "it names the type of a nullable value, as Avro's own JSON does, so its bytes may be characters instead of \
-             base64; write nullable values without their type, and bytes in base64",
-        ));
-    }
     Ok(writer.out)
-}
-
-/// What tells that a text can be Avro's own JSON, and would then be stored as another value. There, "abcd" is four bytes.
-#[derive(Debug, Clone, Copy, Default)]
-struct Signs {
-    /// A union names its only branch besides null. Avro's own JSON always does that, and decoding never does.
-    names_only_branch: bool,
-    /// A text was read as base64 for the type `bytes`. No text fits a `fixed` type in both ways.
-    has_base64: bool,
 }
 
 struct Writer<'a> {
     types: &'a Types,
     steps: &'a mut Steps,
     source: JsonOrigin,
+    bytes_form: BytesForm,
     /// How many of the writer's values have fitted their types. It tells how far a branch of a union has come.
     fitted: usize,
-    signs: Signs,
     /// Whether a part is ambiguous or over a limit. That is no reason for a union around it to choose another branch.
     is_refused: bool,
     out: Vec<u8>,
 }
 
 impl<'a> Writer<'a> {
-    fn new(types: &'a Types, steps: &'a mut Steps) -> Self {
+    fn new(types: &'a Types, bytes_form: BytesForm, steps: &'a mut Steps) -> Self {
         Writer {
             types,
             steps,
             source: JsonOrigin::Writer,
+            bytes_form,
             fitted: 0,
-            signs: Signs::default(),
             is_refused: false,
             out: Vec::new(),
         }
@@ -97,14 +102,26 @@ impl<'a> Writer<'a> {
     fn simple(&mut self, of: &Type, json: &str) -> Result<(), Fault> {
         let start = self.out.len();
         simple::encode(of, json, self.source, &mut self.out)
-            .ok_or_else(|| unexpected(&expected(of), json))?;
+            .ok_or_else(|| unexpected(&expected(of, self.bytes_form), json))?;
         if self.source == JsonOrigin::Writer {
+            self.check_bytes_form(of, json)?;
             self.fitted += 1;
-            self.signs.has_base64 |=
-                matches!(of.kind, Kind::Bytes) && json.starts_with('"') && json != r#""""#;
         }
         // A short number can be a long decimal.
         self.steps.spend((self.out.len() - start) / 4)
+    }
+
+    /// Refuses a text that was read as base64, unless the writer has chosen that form.
+    fn check_bytes_form(&mut self, of: &Type, json: &str) -> Result<(), Fault> {
+        let is_base64 = matches!(of.kind, Kind::Bytes) && json.starts_with('"') && json != r#""""#;
+        if !is_base64 || self.bytes_form == BytesForm::Base64 {
+            return Ok(());
+        }
+        self.is_refused = true;
+        Err(Fault::new(format!(
+            "its bytes can be base64, or one character each as in Avro's own JSON; send base64, and say so with \
+             {BASE64_OPTION}"
+        )))
     }
 
     fn record(&mut self, record: &Record, given: &Members<'_>, depth: usize) -> Result<(), Fault> {
@@ -168,7 +185,7 @@ impl<'a> Writer<'a> {
 }
 
 /// The JSON that a type needs, for people.
-fn expected(of: &Type) -> String {
+fn expected(of: &Type, bytes_form: BytesForm) -> String {
     let name = of.branch_name();
     match (&of.kind, of.logical) {
         (_, Some(Logical::Decimal(Decimal { precision, scale }))) => {
@@ -180,6 +197,9 @@ fn expected(of: &Type) -> String {
             format!("{name} or a text like \"{}\"", time.text(0).unwrap_or_default())
         }
         (Kind::Float | Kind::Double, _) => format!("a number that a {name} can hold"),
+        (Kind::Bytes, _) if bytes_form == BytesForm::Unknown => {
+            format!("bytes in base64 (with {BASE64_OPTION})")
+        }
         (Kind::Bytes, _) => "bytes in base64".to_owned(),
         (Kind::Fixed(size), _) => format!("{size} bytes in base64"),
         (Kind::Enum(of), _) => {

@@ -2,7 +2,7 @@
 //!
 //! The form that decoding prints is tried first, so a decoded value always returns to its branch.
 
-use super::{Signs, Writer, expected, unexpected};
+use super::{Writer, expected, unexpected};
 use crate::avro::binary::write_count;
 use crate::avro::simple::{JsonOrigin, rounding};
 use crate::avro::types::{Kind, Type, TypeId};
@@ -17,8 +17,6 @@ struct Fit {
     encoded: Vec<u8>,
     /// [`Writer::fitted`] after the value.
     fitted: usize,
-    /// [`Writer::signs`] after the value.
-    signs: Signs,
 }
 
 /// A branch that takes this kind of value, but not one of its parts.
@@ -45,7 +43,6 @@ impl Writer<'_> {
             Err(fault) if !self.has_ended() => fault,
             result => return result,
         };
-        self.signs.names_only_branch |= self.source == JsonOrigin::Writer;
         let is_also_field = known_fields(&self.types[named.1], &given) > 0;
         self.branch(named, inner, depth).map_err(|as_named| if is_also_field { as_plain } else { as_named })
     }
@@ -86,20 +83,18 @@ impl Writer<'_> {
         let types = self.types;
         let start = self.out.len();
         let fitted_before = self.fitted;
-        let signs_before = self.signs;
         let mut best: Option<Fit> = None;
         let mut nearest: Option<NearMiss> = None;
         for &(position, type_id) in all.iter().filter(|(_, id)| has_shape(&types[*id], json)) {
             let written = self.branch((position, type_id), json, depth);
             let encoded = self.out.split_off(start);
             let fitted = std::mem::replace(&mut self.fitted, fitted_before);
-            let signs = std::mem::replace(&mut self.signs, signs_before);
             match written {
                 Ok(()) if self.source == JsonOrigin::Default => {
-                    best = Some(Fit { type_id, encoded, fitted, signs });
+                    best = Some(Fit { type_id, encoded, fitted });
                     break;
                 }
-                Ok(()) => best = Some(self.better(best, Fit { type_id, encoded, fitted, signs }, json)?),
+                Ok(()) => best = Some(self.better(best, Fit { type_id, encoded, fitted }, json)?),
                 Err(fault) if self.has_ended() => return Err(fault),
                 Err(fault) if fault.is_within() => {
                     let known_fields = known_fields(&types[type_id], given);
@@ -121,7 +116,6 @@ impl Writer<'_> {
         match self.try_branches(all, json, given, depth)? {
             (Some(fit), _) => {
                 self.fitted = fit.fitted;
-                self.signs = fit.signs;
                 self.out.extend(fit.encoded);
                 Ok(())
             }
@@ -130,7 +124,9 @@ impl Writer<'_> {
                 Err(miss.fault)
             }
             (None, None) => {
-                let first = Vec::from_iter(all.iter().take(8).map(|(_, id)| expected(&self.types[*id])));
+                let first = Vec::from_iter(
+                    all.iter().take(8).map(|(_, id)| expected(&self.types[*id], self.bytes_form)),
+                );
                 Err(unexpected(&first.join(" or "), json))
             }
         }

@@ -102,6 +102,19 @@ fn new_json_becomes_the_message_that_its_subject_names() {
 }
 
 #[test]
+fn only_a_copy_with_its_guid_has_base64_without_saying_so() {
+    let topic = Topic::of(Avro, r#""bytes""#);
+    let mut request = copy_of(&topic, &[&framed(b"test")]);
+    assert_eq!(write(&topic, &request).unwrap(), [framed(b"test")]);
+    request.origins[0].schema_guid.clear();
+    assert_names(write(&topic, &request), "avro_base64");
+    request.origins.clear();
+    assert_names(write(&topic, &request), "avro_base64");
+    request.avro_base64 = true;
+    assert_eq!(write(&topic, &request).unwrap(), [framed(b"test")]);
+}
+
+#[test]
 fn a_copy_keeps_unknown_fields() {
     let topic = Topic::of(Protobuf, EVENTS);
     let value = framed(b"\x00\x0a\x01a\x48\x01");

@@ -61,6 +61,7 @@ fn equal_keys_in_avro_and_protobuf_have_one_payload() {
     for key in [&b"\x04\x02a\x02\x02b\x04\0"[..], b"\x01\x06\x02b\x04\x02\x02a\x02\0"] {
         assert_eq!(stored_key(Avro, map, key), b"\x04\x02a\x02\x02b\x04\0");
     }
+    assert_eq!(stored_key(Avro, r#""bytes""#, b"test"), b"test");
     let file =
         r#"syntax = "proto3"; message P { int32 id = 1; map<int32, int32> parts = 2; int32 zero = 3; }"#;
     let expected = b"\x08\x07\x12\x04\x08\x01\x10\0\x12\x04\x08\x02\x10\x05";

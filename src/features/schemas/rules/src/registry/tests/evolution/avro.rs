@@ -1,7 +1,7 @@
 //! Histories of one Avro field, which changes its type, name and default, disappears and returns.
 
 use super::*;
-use crate::avro::Codec;
+use crate::avro::{BytesForm, Codec};
 use crate::data::{Steps, Times, zigzag};
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -49,7 +49,8 @@ impl Type {
 
     fn encode(self, value: &str) -> Option<Vec<u8>> {
         let mut data = Vec::new();
-        self.codec().encode(&format!(r#"{{"v":{value}}}"#), &mut Steps::default(), &mut data).ok()?;
+        let json = format!(r#"{{"v":{value}}}"#);
+        self.codec().encode(&json, BytesForm::Base64, &mut Steps::default(), &mut data).ok()?;
         Some(data)
     }
 
