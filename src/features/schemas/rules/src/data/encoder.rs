@@ -4,7 +4,7 @@ use super::codec::{Codec, parse_message_label};
 use super::codecs::Codecs;
 use super::framing::prefix;
 use super::turn::Turn;
-use super::{Fault, Formats, MAX_JSON_BYTES, Steps, Times};
+use super::{Fault, Formats, MAX_JSON_BYTES, Part, Steps, Times};
 use crate::avro::BytesForm;
 use crate::registry::has_keys;
 use crate::{Registry, Rights, shortened};
@@ -37,8 +37,8 @@ struct Target {
     /// For Protobuf: the number of the message in the codec.
     message: usize,
     prefix: Vec<u8>,
-    /// Whether equal data must get equal bytes.
-    is_key: bool,
+    /// Equal keys must get equal bytes.
+    part: Part,
     /// For Avro: the form of `bytes` in JSON.
     bytes_form: BytesForm,
     /// How an error names the schema.
@@ -129,7 +129,8 @@ impl Encoder<'_> {
             _ => return Err(ApiError::invalid("message", "only a schema in Protobuf has messages")),
         };
         let is_key = self.request.for_keys || has_keys(&self.request.subject);
-        Ok(Target { codec, message, prefix, is_key, bytes_form: self.bytes_form(origin), label })
+        let part = if is_key { Part::Key } else { Part::Value };
+        Ok(Target { codec, message, prefix, part, bytes_form: self.bytes_form(origin), label })
     }
 
     fn bytes_form(&self, origin: &v1::DataOrigin) -> BytesForm {
@@ -270,8 +271,8 @@ impl Target {
         }
         // A library can write a key's maps and fields in any order. The encoding of JSON has only one.
         let json = match &*self.codec {
-            Codec::Avro(codec) if self.is_key => codec.decode(payload, Times::Plain, steps)?,
-            Codec::Protobuf(codec) if self.is_key => {
+            Codec::Avro(codec) if self.part == Part::Key => codec.decode(payload, Times::Plain, steps)?,
+            Codec::Protobuf(codec) if self.part == Part::Key => {
                 codec.decode(self.message, payload, Times::Plain, steps)?
             }
             _ => return Ok([&self.prefix, payload].concat().into()),
@@ -285,10 +286,10 @@ impl Target {
             str::from_utf8(json).map_err(|_| Fault::new("it is not UTF-8"))?.trim_start_matches('\u{feff}');
         match &*self.codec {
             Codec::Avro(codec) => codec.encode(text, self.bytes_form, steps, &mut out)?,
-            Codec::Protobuf(codec) => codec.encode(self.message, text, steps, &mut out)?,
+            Codec::Protobuf(codec) => codec.encode(self.message, self.part, text, steps, &mut out)?,
             Codec::Json(codec) => {
                 codec.check(text.as_bytes(), Formats::Ignored, steps)?;
-                if self.is_key {
+                if self.part == Part::Key {
                     out.extend_from_slice(codec.key(text.as_bytes())?.as_bytes());
                 } else {
                     out.extend_from_slice(text.trim().as_bytes());

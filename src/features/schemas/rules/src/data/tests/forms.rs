@@ -84,6 +84,28 @@ fn a_group_and_an_any_get_the_form_of_a_key() {
 }
 
 #[test]
+fn a_key_is_refused_if_the_content_of_its_any_would_stay_bytes() {
+    let file = r#"syntax = "proto3"; import "google/protobuf/any.proto"; message P { google.protobuf.Any any = 1; }"#;
+    let topic = Topic::of(Protobuf, file);
+    let with_json =
+        |json: &'static str| v1::EncodeValuesRequest { json: vec![json.into()], ..Default::default() };
+    let payloads = vec![b"\x0a\x09\x0a\x03a/Q\x12\x02\x08\x01".to_vec().into()];
+    for (mut request, why) in [
+        (v1::EncodeValuesRequest { payloads, ..Default::default() }, "needs its type \"a/Q\""),
+        (with_json(r#"{"any":{"@type":"a/Q","@unknown":"CAE="}}"#), "needs its type \"a/Q\""),
+        (with_json(r#"{"any":{"@type":"a/P","@unknown":"CAE="}}"#), "must fit its type"),
+        (with_json(r#"{"any":{"type_url":"a/Q","value":"CAE=","@unknown":"GAE="}}"#), "must fit its type"),
+    ] {
+        request.subject = "t-value".into();
+        Encoder::serve(&topic.0, &topic.1, &request, &Prefix("")).unwrap();
+        request.for_keys = true;
+        let error = Encoder::serve(&topic.0, &topic.1, &request, &Prefix("")).unwrap_err().message;
+        assert!(error.contains(&format!("field any: an Any in a key {why}")), "{error}");
+        assert!(error.ends_with("without encoding"), "{error}");
+    }
+}
+
+#[test]
 fn an_avro_payload_gets_the_form_of_its_reader_and_needs_one() {
     let topic = Topic::of(Avro, OLD);
     let written = b"\x02\x02x\x04";

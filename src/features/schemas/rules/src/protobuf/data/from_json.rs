@@ -8,21 +8,28 @@ use super::types::{Field, Message, Shape, Types};
 use super::well_known::{Form, JsonType, Time, mask_paths};
 use super::wire::{Item, default_of, put, take_item};
 use super::{TYPE_URL, UNKNOWN};
-use crate::data::{BYTES_OF_STEP, Fault, MAX_DEPTH, Members, Steps, members};
+use crate::data::{BYTES_OF_STEP, Fault, MAX_DEPTH, Members, Part, Steps, members};
 use crate::shortened;
 use prost::encoding::WireType;
 use prost_reflect::Kind;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 
-pub(super) fn parse(types: &Types, message: usize, text: &str, steps: &mut Steps) -> Result<Vec<u8>, Fault> {
+pub(super) fn parse(
+    types: &Types,
+    message: usize,
+    part: Part,
+    text: &str,
+    steps: &mut Steps,
+) -> Result<Vec<u8>, Fault> {
     let json: &RawValue =
         serde_json::from_str(text).map_err(|error| Fault::new(format!("it is not JSON: {error}")))?;
-    Parser { types, steps }.message(&types[message], json.get(), 0)
+    Parser { types, part, steps }.message(&types[message], json.get(), 0)
 }
 
 struct Parser<'a> {
     types: &'a Types,
+    part: Part,
     steps: &'a mut Steps,
 }
 
@@ -163,12 +170,15 @@ impl Parser<'_> {
             Some(json) => {
                 scalars::string(json).ok_or_else(|| unexpected("a URL", json).in_field(TYPE_URL))?
             }
+            None if self.part == Part::Key && object.contains_key(UNKNOWN) => return Err(bytes_in_key()),
             None if object.is_empty() || object.contains_key(UNKNOWN) => {
                 return self.members(any, object, depth);
             }
             None => return Err(Fault::new("it is missing").in_field(TYPE_URL)),
         };
         let content = match (object.get(UNKNOWN), self.types.at_url(&url)) {
+            (_, None) if self.part == Part::Key => return Err(unknown_type_in_key(&url)),
+            (Some(_), _) if object.len() == 1 && self.part == Part::Key => return Err(bytes_in_key()),
             (Some(json), _) if object.len() == 1 => unknown_bytes(json)?,
             (_, Some(inner)) => self.content_of_any(inner, object, depth + 1)?,
             (_, None) => {
@@ -204,6 +214,22 @@ fn object(json: &str) -> Result<Members<'_>, Fault> {
 
 fn check_depth(depth: usize) -> Result<(), Fault> {
     if depth < MAX_DEPTH { Ok(()) } else { Err(Fault::too_deep()) }
+}
+
+/// Without its type, the content of an `Any` cannot get the one form that equal keys need.
+fn unknown_type_in_key(url: &str) -> Fault {
+    Fault::new(format!(
+        "an Any in a key needs its type {:?}, or equal keys could differ; import the type in the key's schema, or, \
+         if the topic has keys already, send their bytes without encoding",
+        shortened(url, 100)
+    ))
+}
+
+fn bytes_in_key() -> Fault {
+    Fault::new(
+        "an Any in a key must fit its type, or equal keys could differ; give the fields of that type, or send the \
+         key's bytes without encoding",
+    )
 }
 
 fn given_twice(name: &str) -> Fault {

@@ -187,11 +187,12 @@ impl Codec {
     pub(crate) fn encode(
         &self,
         message: usize,
+        part: Part,
         json: &str,
         steps: &mut Steps,
         out: &mut Vec<u8>,
     ) -> Result<(), Fault> {
-        out.extend(from_json::parse(&self.types, message, json, steps)?);
+        out.extend(from_json::parse(&self.types, message, part, json, steps)?);
         Ok(())
     }
 }

@@ -2,7 +2,7 @@
 
 use super::Codec;
 use crate::Referenced;
-use crate::data::{Steps, Times};
+use crate::data::{Part, Steps, Times};
 
 /// A codec whose first message has these fields. In all texts, `'` stands for `"`.
 struct Case(Codec);
@@ -24,8 +24,8 @@ impl Case {
 
     fn encode(&self, json: &str) -> Result<Vec<u8>, String> {
         let mut out = Vec::new();
-        let result =
-            self.0.encode(self.0.outermost[0], &json.replace('\'', "\""), &mut Steps::default(), &mut out);
+        let json = json.replace('\'', "\"");
+        let result = self.0.encode(self.0.outermost[0], Part::Value, &json, &mut Steps::default(), &mut out);
         result.map(|()| out).map_err(|fault| fault.to_string())
     }
 
