@@ -6,7 +6,7 @@ use super::framing::prefix;
 use super::turn::Turn;
 use super::{Fault, Formats, MAX_JSON_BYTES, Part, Steps, Times};
 use crate::avro::BytesForm;
-use crate::registry::has_keys;
+use crate::registry::{can_move_keys, has_keys};
 use crate::{Registry, Rights, shortened};
 use bytes::Bytes;
 use std::collections::HashMap;
@@ -139,11 +139,10 @@ impl Encoder<'_> {
         if self.request.avro_base64 || is_decoded { BytesForm::Base64 } else { BytesForm::Unknown }
     }
 
-    /// Refuses a version that would move keys without the writer's choice. The registry guards the subjects `TOPIC-key`
-    /// when a version is added, but it cannot know that another subject has keys.
+    /// Refuses a version that would move keys without the writer's choice.
     fn check_keys_stay(&self, version: i32) -> Result<(), ApiError> {
         let v1::EncodeValuesRequest { subject, for_keys, .. } = self.request;
-        if !for_keys || version == 1 || self.names_version() || has_keys(subject) {
+        if !for_keys || self.names_version() || !can_move_keys(subject, version) {
             return Ok(());
         }
         let why = format!(

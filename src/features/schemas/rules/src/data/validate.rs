@@ -4,6 +4,7 @@ use super::codec::Codec;
 use super::framing::{Framed, Part, SchemaName};
 use super::reader::{MAX_REMEMBERED, Missed, NO_SCHEMA, RecordReader, unusable};
 use super::{Fault, Formats, Steps};
+use crate::registry::can_move_keys;
 use crate::{Rights, shortened};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -108,8 +109,8 @@ impl RecordReader<'_> {
     ) -> Result<(), Refusal> {
         let id = match rule.strategy {
             SubjectStrategy::Topic => self.find_by_topic(topic, part, data.schema)?,
-            SubjectStrategy::Record => self.find_by_record(String::new(), data)?,
-            SubjectStrategy::TopicRecord => self.find_by_record(format!("{topic}-"), data)?,
+            SubjectStrategy::Record => self.find_by_record(topic, part, String::new(), data)?,
+            SubjectStrategy::TopicRecord => self.find_by_record(topic, part, format!("{topic}-"), data)?,
         };
         if rule.level != SchemaValidation::Full {
             return Ok(());
@@ -135,7 +136,13 @@ impl RecordReader<'_> {
     }
 
     /// Finds the schema in the subject that consists of `prefix` and the data's record name.
-    fn find_by_record(&mut self, prefix: String, data: &Framed<'_>) -> Result<i32, Refusal> {
+    fn find_by_record(
+        &mut self,
+        topic: &str,
+        part: Part,
+        prefix: String,
+        data: &Framed<'_>,
+    ) -> Result<i32, Refusal> {
         let name = data.schema;
         let may_belong =
             |id: &i32| self.registry.versions_with(*id).any(|(subject, _)| subject.starts_with(&prefix));
@@ -152,7 +159,28 @@ impl RecordReader<'_> {
                 "needs a record name for its subject, but with the schema of id {id}, {fault}"
             ))
         })?;
-        self.find_in_subject(&(prefix + record), name)
+        let subject = prefix + record;
+        let id = self.find_in_subject(&subject, name)?;
+        if part == Part::Key {
+            self.check_keys_stay(topic, &subject, id)?;
+        }
+        Ok(id)
+    }
+
+    /// Refuses a version that would move keys. A record cannot tell that its writer has chosen the version, so the choice
+    /// is to register the schema in `TOPIC-key` too, as for the libraries.
+    fn check_keys_stay(&mut self, topic: &str, subject: &str, id: i32) -> Result<(), Refusal> {
+        let Some(version) = self.registry.first_version_with(subject, id) else { return Ok(()) };
+        if !can_move_keys(subject, version) || self.registry.has_version(&format!("{topic}-key"), id) {
+            return Ok(());
+        }
+        // A newer state of the registry may have the choice.
+        self.missed = Missed::Schema;
+        Err(Refusal::Invalid(format!(
+            "has version {version} of subject {subject:?}, and each version puts a key into another partition; write \
+             with the version of the topic's keys, and if that is this one, register its schema in subject \
+             \"{topic}-key\" too"
+        )))
     }
 
     fn find_in_subject(&mut self, subject: &str, name: SchemaName) -> Result<i32, Refusal> {

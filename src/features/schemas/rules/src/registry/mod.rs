@@ -31,7 +31,7 @@ pub use records::takes_ids;
 pub use register::MAX_VERSIONS;
 pub use rights::{AllRights, Rights};
 pub use usage::Totals;
-pub(crate) use writers::has_keys;
+pub(crate) use writers::{can_move_keys, has_keys};
 
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
@@ -191,6 +191,13 @@ impl Registry {
         let subject = Arc::<str>::from(subject);
         let mut keys = self.by_id.range((id, (Arc::clone(&subject), 0))..=(id, (subject, i32::MAX)));
         keys.any(|(_, key)| self.is_live(key))
+    }
+
+    /// The number of a subject's first version with this schema, even if it is soft-deleted.
+    pub(crate) fn first_version_with(&self, subject: &str, id: i32) -> Option<i32> {
+        let subject = Arc::<str>::from(subject);
+        let mut keys = self.by_id.range((id, (Arc::clone(&subject), 0))..=(id, (subject, i32::MAX)));
+        keys.next().map(|(_, key)| key.1)
     }
 
     fn schema(&self, id: i32) -> Option<&v1::Schema> {

@@ -11,6 +11,12 @@ pub(crate) fn has_keys(subject: &str) -> bool {
     subject.ends_with("-key")
 }
 
+/// Whether keys need an explicit choice of this version, because each version puts a key into another partition. The
+/// registry guards the subjects `TOPIC-key` when a version is added, but it cannot know that another subject has keys.
+pub(crate) fn can_move_keys(subject: &str, version: i32) -> bool {
+    version > 1 && !has_keys(subject)
+}
+
 impl Registry {
     /// The id that a subject's keys have had last, if all its versions are soft-deleted and this is the same schema.
     pub(super) fn id_of_deleted_keys(&self, subject: &str, candidate: &Candidate) -> Option<i32> {

@@ -39,6 +39,33 @@ fn each_format_has_a_record_name() {
 }
 
 #[test]
+fn a_later_version_of_a_key_with_a_record_name_needs_a_choice() {
+    let first = avro_record(&[("id", json!("int"))]);
+    let second = avro_record(&[("id", json!("long"))]);
+    for (subject, strategy) in [("Order", Record), ("t-Order", TopicRecord)] {
+        let validate = |topic: &Topic, level: SchemaValidation, part: Part, id: u8| {
+            let data = [0, 0, 0, 0, id, 2];
+            let mut reader = RecordReader::new(&topic.0, &topic.1);
+            let result = reader.validate(("t", by(strategy, level)), (part, Some(&data[..])), [].into_iter());
+            result.map_err(|refusal| format!("{refusal:?}"))
+        };
+        let mut topic = Topic::default();
+        topic.register(subject, Avro, &first, &[]);
+        topic.register(subject, Avro, &second, &[]);
+        topic.register("other-key", Avro, &second, &[]);
+        for level in [Id, Full] {
+            assert_eq!(validate(&topic, level, Part::Key, 1), Ok(()));
+            assert_names(validate(&topic, level, Part::Key, 2), "the key has version 2 of subject");
+            assert_eq!(validate(&topic, level, Part::Value, 2), Ok(()));
+        }
+        assert_eq!(validate(&topic, SchemaValidation::Off, Part::Key, 2), Ok(()));
+
+        topic.register("t-key", Avro, &second, &[]);
+        assert_eq!(validate(&topic, Full, Part::Key, 2), Ok(()));
+    }
+}
+
+#[test]
 fn each_message_of_a_file_needs_its_own_subject() {
     let mut topic = Topic::default();
     topic.register("Paid", Protobuf, "message Placed {} message Paid {}", &[]);
