@@ -1308,7 +1308,10 @@ type Encoding struct {
 	Version *int32 `protobuf:"varint,3,opt,name=version,proto3,oneof" json:"version,omitempty"`
 	// For Protobuf: the name of the message, with or without its package. Payloads need it if the file has several
 	// messages. Empty: the message that the subject names, or else the first one of the file.
-	Message       string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
+	// Whether JSON has Avro's `bytes` in base64. If not, only empty ones are accepted, because Avro's own JSON has one
+	// character for each byte, and a text such as "test" fits both forms.
+	AvroBase64    bool `protobuf:"varint,5,opt,name=avro_base64,json=avroBase64,proto3" json:"avro_base64,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1369,6 +1372,13 @@ func (x *Encoding) GetMessage() string {
 		return x.Message
 	}
 	return ""
+}
+
+func (x *Encoding) GetAvroBase64() bool {
+	if x != nil {
+		return x.AvroBase64
+	}
+	return false
 }
 
 // The form in which a read returns keys and values that name a schema. Needs plain records, and the right to read the
@@ -1646,12 +1656,14 @@ const file_thalweg_v1_common_proto_rawDesc = "" +
 	"\fvalue_schema\x18\b \x01(\v2\x16.thalweg.v1.DataSchemaR\vvalueSchemaB\x06\n" +
 	"\x04_keyB\b\n" +
 	"\x06_valueB\x0f\n" +
-	"\r_timestamp_ms\"\x93\x01\n" +
+	"\r_timestamp_ms\"\xb4\x01\n" +
 	"\bEncoding\x12(\n" +
 	"\x04form\x18\x01 \x01(\x0e2\x14.thalweg.v1.DataFormR\x04form\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x1d\n" +
 	"\aversion\x18\x03 \x01(\x05H\x00R\aversion\x88\x01\x01\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessageB\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\x12\x1f\n" +
+	"\vavro_base64\x18\x05 \x01(\bR\n" +
+	"avroBase64B\n" +
 	"\n" +
 	"\b_version\"\xff\x01\n" +
 	"\bDecoding\x12&\n" +

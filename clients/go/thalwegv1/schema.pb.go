@@ -2138,7 +2138,10 @@ type EncodeValuesRequest struct {
 	Payloads [][]byte `protobuf:"bytes,6,rep,name=payloads,proto3" json:"payloads,omitempty"`
 	// Whether the results are keys. Each version puts a key into another partition, so after its first version, a subject
 	// that does not end in `-key` then needs `version`.
-	ForKeys       bool `protobuf:"varint,7,opt,name=for_keys,json=forKeys,proto3" json:"for_keys,omitempty"`
+	ForKeys bool `protobuf:"varint,7,opt,name=for_keys,json=forKeys,proto3" json:"for_keys,omitempty"`
+	// Whether `json` has Avro's `bytes` in base64. If not, only empty ones are accepted, because Avro's own JSON has one
+	// character for each byte. A text whose origin has a `schema_guid` always has base64.
+	AvroBase64    bool `protobuf:"varint,8,opt,name=avro_base64,json=avroBase64,proto3" json:"avro_base64,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2218,6 +2221,13 @@ func (x *EncodeValuesRequest) GetPayloads() [][]byte {
 func (x *EncodeValuesRequest) GetForKeys() bool {
 	if x != nil {
 		return x.ForKeys
+	}
+	return false
+}
+
+func (x *EncodeValuesRequest) GetAvroBase64() bool {
+	if x != nil {
+		return x.AvroBase64
 	}
 	return false
 }
@@ -2905,7 +2915,7 @@ const file_thalweg_v1_schema_proto_rawDesc = "" +
 	"schemaGuid\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessageB\f\n" +
 	"\n" +
-	"_schema_id\"\xf1\x01\n" +
+	"_schema_id\"\x92\x02\n" +
 	"\x13EncodeValuesRequest\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x1d\n" +
 	"\aversion\x18\x02 \x01(\x05H\x00R\aversion\x88\x01\x01\x12\x18\n" +
@@ -2913,7 +2923,9 @@ const file_thalweg_v1_schema_proto_rawDesc = "" +
 	"\x04json\x18\x04 \x03(\fR\x04json\x120\n" +
 	"\aorigins\x18\x05 \x03(\v2\x16.thalweg.v1.DataOriginR\aorigins\x12\x1a\n" +
 	"\bpayloads\x18\x06 \x03(\fR\bpayloads\x12\x19\n" +
-	"\bfor_keys\x18\a \x01(\bR\aforKeysB\n" +
+	"\bfor_keys\x18\a \x01(\bR\aforKeys\x12\x1f\n" +
+	"\vavro_base64\x18\b \x01(\bR\n" +
+	"avroBase64B\n" +
 	"\n" +
 	"\b_version\"{\n" +
 	"\x14EncodeValuesResponse\x12\x16\n" +

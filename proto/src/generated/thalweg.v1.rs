@@ -1453,6 +1453,10 @@ pub struct Encoding {
     /// messages. Empty: the message that the subject names, or else the first one of the file.
     #[prost(string, tag = "4")]
     pub message: ::prost::alloc::string::String,
+    /// Whether JSON has Avro's `bytes` in base64. If not, only empty ones are accepted, because Avro's own JSON has one
+    /// character for each byte, and a text such as "test" fits both forms.
+    #[prost(bool, tag = "5")]
+    pub avro_base64: bool,
 }
 /// The form in which a read returns keys and values that name a schema. Needs plain records, and the right to read the
 /// schemas. JSON is larger than the stored form, so with it Fetch, Poll, Receive and Subscribe return 256 KiB of stored
@@ -3649,6 +3653,10 @@ pub struct EncodeValuesRequest {
     /// that does not end in `-key` then needs `version`.
     #[prost(bool, tag = "7")]
     pub for_keys: bool,
+    /// Whether `json` has Avro's `bytes` in base64. If not, only empty ones are accepted, because Avro's own JSON has one
+    /// character for each byte. A text whose origin has a `schema_guid` always has base64.
+    #[prost(bool, tag = "8")]
+    pub avro_base64: bool,
 }
 /// The first texts of the request, encoded. Ask again for the others, with `version`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

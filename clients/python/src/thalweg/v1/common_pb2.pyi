@@ -312,16 +312,18 @@ class Record(_message.Message):
     def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., timestamp_ms: _Optional[int] = ..., offset: _Optional[int] = ..., timestamp_type: _Optional[_Union[TimestampType, str]] = ..., key_schema: _Optional[_Union[DataSchema, _Mapping]] = ..., value_schema: _Optional[_Union[DataSchema, _Mapping]] = ...) -> None: ...
 
 class Encoding(_message.Message):
-    __slots__ = ("form", "subject", "version", "message")
+    __slots__ = ("form", "subject", "version", "message", "avro_base64")
     FORM_FIELD_NUMBER: _ClassVar[int]
     SUBJECT_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    AVRO_BASE64_FIELD_NUMBER: _ClassVar[int]
     form: DataForm
     subject: str
     version: int
     message: str
-    def __init__(self, form: _Optional[_Union[DataForm, str]] = ..., subject: _Optional[str] = ..., version: _Optional[int] = ..., message: _Optional[str] = ...) -> None: ...
+    avro_base64: bool
+    def __init__(self, form: _Optional[_Union[DataForm, str]] = ..., subject: _Optional[str] = ..., version: _Optional[int] = ..., message: _Optional[str] = ..., avro_base64: _Optional[bool] = ...) -> None: ...
 
 class Decoding(_message.Message):
     __slots__ = ("key", "value", "iso_times", "key_reader_schema", "value_reader_schema", "avro_as_written")

@@ -356,7 +356,7 @@ class DataOrigin(_message.Message):
     def __init__(self, schema_id: _Optional[int] = ..., schema_guid: _Optional[str] = ..., message: _Optional[str] = ...) -> None: ...
 
 class EncodeValuesRequest(_message.Message):
-    __slots__ = ("subject", "version", "message", "json", "origins", "payloads", "for_keys")
+    __slots__ = ("subject", "version", "message", "json", "origins", "payloads", "for_keys", "avro_base64")
     SUBJECT_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
@@ -364,6 +364,7 @@ class EncodeValuesRequest(_message.Message):
     ORIGINS_FIELD_NUMBER: _ClassVar[int]
     PAYLOADS_FIELD_NUMBER: _ClassVar[int]
     FOR_KEYS_FIELD_NUMBER: _ClassVar[int]
+    AVRO_BASE64_FIELD_NUMBER: _ClassVar[int]
     subject: str
     version: int
     message: str
@@ -371,7 +372,8 @@ class EncodeValuesRequest(_message.Message):
     origins: _containers.RepeatedCompositeFieldContainer[DataOrigin]
     payloads: _containers.RepeatedScalarFieldContainer[bytes]
     for_keys: bool
-    def __init__(self, subject: _Optional[str] = ..., version: _Optional[int] = ..., message: _Optional[str] = ..., json: _Optional[_Iterable[bytes]] = ..., origins: _Optional[_Iterable[_Union[DataOrigin, _Mapping]]] = ..., payloads: _Optional[_Iterable[bytes]] = ..., for_keys: _Optional[bool] = ...) -> None: ...
+    avro_base64: bool
+    def __init__(self, subject: _Optional[str] = ..., version: _Optional[int] = ..., message: _Optional[str] = ..., json: _Optional[_Iterable[bytes]] = ..., origins: _Optional[_Iterable[_Union[DataOrigin, _Mapping]]] = ..., payloads: _Optional[_Iterable[bytes]] = ..., for_keys: _Optional[bool] = ..., avro_base64: _Optional[bool] = ...) -> None: ...
 
 class EncodeValuesResponse(_message.Message):
     __slots__ = ("values", "id", "version", "used_origins")
