@@ -335,7 +335,7 @@ pub enum TopicChange {
         /// A random number that decides where the placement starts.
         seed: u64,
     },
-    /// Replaces the [`COPIED_SETTINGS`].
+    /// Replaces the [`COPIED_SETTINGS`], but never removes `former.partition.counts`.
     Configure(Overrides),
     /// Sets [`TopicMirror::can_fence`], because the source was upgraded.
     SetCanFence,

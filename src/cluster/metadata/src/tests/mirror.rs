@@ -115,6 +115,15 @@ fn only_the_present_leader_fails_a_copy_and_only_force_promotes_it() {
 }
 
 #[test]
+fn settings_that_were_read_before_a_copy_grew_leave_its_former_counts() {
+    let mut cluster = copying();
+    cluster.run(change(TopicChange::Extend { first_offsets: vec![Offset(5), Offset(0)], seed: 0 })).unwrap();
+    let settings = [("cleanup.policy".to_owned(), "compact".to_owned())];
+    cluster.run(change(TopicChange::Configure(settings.into()))).unwrap();
+    assert_eq!(cluster.image.topic("t").unwrap().config.former_partition_counts, [1]);
+}
+
+#[test]
 fn users_change_nothing_that_follows_the_source() {
     let mut cluster = copying();
     for refused in [grow("t", 2), alter("t", &[("retention.ms", "1")], &[]), command(MirrorChange::Delete)] {

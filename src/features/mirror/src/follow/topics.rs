@@ -260,16 +260,17 @@ pub async fn copy_settings(link: Link<'_>, view: &View) -> Findings {
                 topic.name, other.cluster
             )));
         }
-        let (mut wanted, refused) = settings.copied(link);
-        // Kafka does not record that a topic has grown, so the mirror keeps what it has seen.
-        if let Some(seen) = topic.overrides.get(FORMER_COUNTS) {
-            wanted.entry(FORMER_COUNTS.to_owned()).or_insert_with(|| seen.clone());
-        }
+        let (wanted, refused) = settings.copied(link);
         findings
             .notes
             .extend(refused.into_iter().map(|why| format!("topic {} keeps a default: {why}", topic.name)));
         let mut changes = Vec::new();
-        if COPIED_SETTINGS.iter().any(|key| wanted.get(*key) != topic.overrides.get(*key)) {
+        let differs = |key: &str| match wanted.get(key) {
+            Some(value) => topic.overrides.get(key) != Some(value),
+            // The change never removes the former counts.
+            None => key != FORMER_COUNTS && topic.overrides.contains_key(key),
+        };
+        if COPIED_SETTINGS.into_iter().any(differs) {
             changes.push((topic.id, TopicChange::Configure(wanted)));
         }
         if settings.can_fence() && !super::promoted::can_fence(topic) {

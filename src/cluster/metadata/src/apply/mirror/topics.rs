@@ -11,6 +11,7 @@ use crate::mirror::{
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_types::config::Overrides;
+use thalweg_types::partitioner::FORMER_COUNTS;
 use thalweg_types::successor::REPLACED_BY;
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionEpoch, PartitionId, Refusal, TopicId};
 
@@ -180,7 +181,8 @@ fn extend(
 fn configure(image: &mut MetadataImage, topic: &TopicImage, settings: &Overrides) -> Result<(), Refusal> {
     // A key that the feature level does not have cannot be removed.
     let is_surplus = |key: &&str| topic.overrides.contains_key(*key) && !settings.contains_key(*key);
-    let unset = COPIED_SETTINGS.into_iter().filter(is_surplus);
+    // Kafka does not record that a topic has grown, so the copy keeps the counts that it has recorded itself.
+    let unset = COPIED_SETTINGS.into_iter().filter(is_surplus).filter(|key| *key != FORMER_COUNTS);
     let remove = unset.map(str::to_owned).collect();
     topics::reconfigure(image, &AlterTopicConfig { name: topic.name.clone(), set: settings.clone(), remove })
         .map(drop)
