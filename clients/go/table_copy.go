@@ -1,13 +1,10 @@
 package thalweg
 
 import (
-	"bytes"
-	"cmp"
 	"fmt"
 	"iter"
 	"log/slog"
 	"maps"
-	"slices"
 )
 
 // The bytes that a record and a header count in a table beside their data.
@@ -28,8 +25,8 @@ type tableCopy struct {
 	log     *slog.Logger
 	order   *tableOrder
 	records map[string]*Record
-	// The recent tombstones. Another partition may still bring an older value.
-	tombstones      map[string]tombstone
+	// The keys that are deleted, or in several partitions.
+	candidates      map[string]candidates
 	round           int
 	bytes, maxBytes int
 	hasWarned       bool
@@ -38,9 +35,10 @@ type tableCopy struct {
 	beforeRound, settled map[int32]int64
 }
 
-type tombstone struct {
-	record *Record
-	round  int
+// candidates has the last record of a key in each partition, and the round of the last change.
+type candidates struct {
+	records []*Record
+	round   int
 }
 
 func tableSize(record *Record) int {
@@ -62,44 +60,66 @@ func (c *tableCopy) apply(records []Record, changes *[]Change) *Error {
 		}
 		key := string(record.Key)
 		previous := c.records[key]
-		if latest := cmp.Or(previous, c.tombstones[key].record); latest != nil {
-			if latest.Partition != record.Partition {
-				if replaces, err := c.replaces(record, latest); err != nil {
-					return err
-				} else if !replaces {
-					continue
-				}
-			}
-			c.order.noteStored(record)
-			c.bytes -= tableSize(latest)
-			delete(c.tombstones, key)
-		}
-		if c.bytes += tableSize(record); c.bytes > c.maxBytes {
+		known := c.note(key, record, previous)
+		if c.bytes > c.maxBytes {
 			text := fmt.Sprintf("the table of %s needs more than %d bytes; raise MaxBytes", c.topic, c.maxBytes)
 			return &Error{Code: "TABLE_FULL", Message: text}
 		}
-		if record.Value == nil {
-			c.tombstones[key] = tombstone{record, c.round}
+		latest, err := c.choose(key, record, known)
+		if err != nil {
+			return err
+		}
+		if latest == nil || latest == previous {
+			continue
+		}
+		if latest.Value == nil {
 			delete(c.records, key)
 		} else {
-			c.records[key] = record
+			c.records[key] = latest
 		}
-		if changes != nil && (previous != nil || record.Value != nil) {
+		if changes != nil && (previous != nil || latest.Value != nil) {
 			*changes = append(*changes, Change{record.Key, c.records[key], previous})
 		}
 	}
 	return nil
 }
 
-// replaces tells whether a record replaces one of another partition. It refuses to drop one that was written later.
-func (c *tableCopy) replaces(record, held *Record) (bool, *Error) {
-	later := c.order.later(record, held)
-	if later != held || held.Offset >= c.settled[held.Partition] {
-		return later == record, nil
+// note makes a record the last one of its key in its partition. It returns the last ones of all partitions.
+func (c *tableCopy) note(key string, record, previous *Record) []*Record {
+	before := c.candidates[key].records
+	if before == nil && previous != nil {
+		before = []*Record{previous}
+	}
+	known := []*Record{record}
+	c.bytes += tableSize(record)
+	for _, one := range before {
+		if one.Partition == record.Partition {
+			c.bytes -= tableSize(one)
+		} else {
+			known = append(known, one)
+		}
+	}
+	if len(known) > 1 || record.Value == nil {
+		c.candidates[key] = candidates{known, c.round}
+	} else {
+		delete(c.candidates, key)
+	}
+	return known
+}
+
+// choose returns the latest candidate, or nil if that is unknown. It refuses one that was written before the record
+// just read.
+func (c *tableCopy) choose(key string, read *Record, known []*Record) (*Record, *Error) {
+	if len(known) == 1 {
+		return read, nil
+	}
+	latest := c.order.latest(key, known)
+	if latest == nil || latest.Offset >= c.settled[latest.Partition] || hasSameData(latest, read) {
+		return latest, nil
 	}
 	text := "offset %d of %s-%d has an older timestamp than an earlier record of its key in another partition; " +
 		"write the right value with a newer timestamp"
-	return false, &Error{Code: "INVALID_RECORD", Message: fmt.Sprintf(text, record.Offset, c.topic, record.Partition)}
+	return nil, &Error{Code: "INVALID_RECORD", Message: fmt.Sprintf(text, read.Offset, c.topic, read.Partition)}
 }
 
 func (c *tableCopy) warnOfMissingKey(record *Record) {
@@ -114,8 +134,25 @@ func (c *tableCopy) dropBefore(starts map[int32]int64) (gone []Change) {
 	for key, record := range c.records {
 		if record.Offset < starts[record.Partition] {
 			delete(c.records, key)
-			c.bytes -= tableSize(record)
+			if c.candidates[key].records == nil {
+				c.bytes -= tableSize(record)
+			}
 			gone = append(gone, Change{record.Key, nil, record})
+		}
+	}
+	for key, known := range c.candidates {
+		var kept []*Record
+		for _, one := range known.records {
+			if one.Offset < starts[one.Partition] {
+				c.bytes -= tableSize(one)
+			} else {
+				kept = append(kept, one)
+			}
+		}
+		if kept == nil {
+			delete(c.candidates, key)
+		} else {
+			c.candidates[key] = candidates{kept, known.round}
 		}
 	}
 	return gone
@@ -127,13 +164,18 @@ func (c *tableCopy) beginRound(read map[int32]int64) {
 	c.beforeRound = maps.Clone(read)
 }
 
-// endRound forgets the tombstones from before this round. All older values have been read.
+// endRound forgets the tombstones from before this round, unless the topic has grown and keeps them too.
 func (c *tableCopy) endRound() {
 	c.settled = c.beforeRound
-	for key, one := range c.tombstones {
-		if one.round < c.round {
-			delete(c.tombstones, key)
-			c.bytes -= tableSize(one.record)
+	if c.order.hasGrown() {
+		return
+	}
+	for key, known := range c.candidates {
+		if known.round < c.round {
+			delete(c.candidates, key)
+			for _, one := range known.records {
+				c.bytes -= tableSize(one)
+			}
 		}
 	}
 }
@@ -155,7 +197,6 @@ func differences(old, current map[string]*Record) iter.Seq[Change] {
 }
 
 func isSameRecord(old, record *Record) bool {
-	isSameHeader := func(one, other Header) bool { return one.Key == other.Key && bytes.Equal(one.Value, other.Value) }
 	return old != nil && old.Partition == record.Partition && old.Offset == record.Offset && old.Timestamp.Equal(record.Timestamp) &&
-		bytes.Equal(old.Value, record.Value) && slices.EqualFunc(old.Headers, record.Headers, isSameHeader)
+		hasSameData(old, record)
 }

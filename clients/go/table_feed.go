@@ -80,7 +80,7 @@ func (f *tableFeed) follow(ctx context.Context, found *bounds) *Error {
 func (f *tableFeed) read(ctx context.Context, first *bounds) *Error {
 	t := f.table
 	f.held = &tableCopy{
-		topic: t.topic, log: t.client.log, maxBytes: f.options.MaxBytes, records: map[string]*Record{}, tombstones: map[string]tombstone{},
+		topic: t.topic, log: t.client.log, maxBytes: f.options.MaxBytes, records: map[string]*Record{}, candidates: map[string]candidates{},
 		order: newTableOrder(t.topic, first),
 	}
 	f.progress, f.isServed = newTableProgress(t.topic, first), false

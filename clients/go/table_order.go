@@ -1,6 +1,8 @@
 package thalweg
 
 import (
+	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -9,9 +11,13 @@ import (
 const (
 	doubtNoCounts = "the key is also in another partition; if the topic has grown, list its earlier numbers of partitions in its " +
 		"setting former.partition.counts"
-	doubtAgainstMoves = "its timestamp contradicts the key's moves between partitions; write the key again, or set " +
+	doubtAgainstMoves = "the key's moves between partitions do not confirm its timestamp; write the key again, or set " +
 		"message.timestamp.type=LogAppendTime to let timestamps decide"
-	doubtDeleted = "the key belongs to another partition, whose first records are deleted; write the key again"
+	doubtNoWitness = "the key has moved back to a former partition, or a writer has another partitioner; set " +
+		"message.timestamp.type=LogAppendTime to let timestamps decide"
+	doubtDeleted          = "the key belongs to another partition, whose first records are deleted; write the key again"
+	doubtDeletedNoWitness = "the key may have been in another partition, whose first records are deleted; remove the setting " +
+		"former.partition.counts once all records from before the last addition of partitions are deleted"
 )
 
 // tableOrder decides between the records that a key has in different partitions, and remembers the keys for which it
@@ -23,7 +29,7 @@ type tableOrder struct {
 	doubts         map[string]doubt
 }
 
-// doubt has the newest record of an undecided key.
+// doubt has a record of an undecided key.
 type doubt struct {
 	record *Record
 	cause  string
@@ -33,31 +39,37 @@ func newTableOrder(topic string, first *bounds) *tableOrder {
 	return &tableOrder{topic: topic, counts: first.counts, hasBrokerTimes: first.hasBrokerTimes, doubts: map[string]doubt{}}
 }
 
-// later returns the later of two records of a key in different partitions. If that is unknown, it notes a doubt and
+// latest returns the latest of a key's last records in several partitions. If that is unknown, it notes a doubt and
 // returns nil.
-func (o *tableOrder) later(one, other *Record) *Record {
-	homes := o.homes(one.Key)
-	older, newer := one, other
-	if isNewer(one, other, homes[len(homes)-1]) {
-		older, newer = other, one
+func (o *tableOrder) latest(key string, records []*Record) *Record {
+	homes := o.homes([]byte(key))
+	arrivals := map[int32]int{}
+	for at, home := range homes {
+		arrivals[home] = at + 1
 	}
-	if !o.hasGrown() {
-		o.doubt(newer, doubtNoCounts)
-		return nil
+	newest := slices.MaxFunc(records, func(one, other *Record) int {
+		byArrival := cmp.Compare(arrivals[one.Partition], arrivals[other.Partition])
+		return cmp.Or(one.Timestamp.Compare(other.Timestamp), byArrival, cmp.Compare(one.Partition, other.Partition))
+	})
+	var partitions, rivals []int32
+	for _, one := range records {
+		partitions = append(partitions, one.Partition)
+		if !hasSameData(one, newest) {
+			rivals = append(rivals, one.Partition)
+		}
 	}
-	if !o.hasBrokerTimes && !canFollow(homes, older.Partition, newer.Partition) {
-		o.doubt(newer, doubtAgainstMoves)
-		return nil
+	switch {
+	case !o.hasGrown():
+		o.doubts[key] = doubt{newest, doubtNoCounts}
+	case o.hasBrokerTimes || follows(homes, newest.Partition, rivals):
+		delete(o.doubts, key)
+		return newest
+	case follows(homes, homes[len(homes)-1], partitions):
+		o.doubts[key] = doubt{newest, doubtAgainstMoves}
+	default:
+		o.doubts[key] = doubt{newest, doubtNoWitness}
 	}
-	return newer
-}
-
-// noteStored ends the doubt about a key if this record is newer, and in the key's present partition.
-func (o *tableOrder) noteStored(record *Record) {
-	doubted, isDoubted := o.doubts[string(record.Key)]
-	if isDoubted && o.hasGrown() && !record.Timestamp.Before(doubted.record.Timestamp) && o.isAtHome(record) {
-		delete(o.doubts, string(record.Key))
-	}
+	return nil
 }
 
 // noteLoaded doubts the records whose successor in another partition may be deleted.
@@ -65,10 +77,16 @@ func (o *tableOrder) noteLoaded(records map[string]*Record, starts map[int32]int
 	if !o.hasGrown() {
 		return
 	}
-	for _, record := range records {
-		hasDeletions := func(home int32) bool { return home != record.Partition && starts[home] > 0 }
-		if !o.isAtHome(record) && slices.ContainsFunc(o.homes(record.Key), hasDeletions) {
-			o.doubt(record, doubtDeleted)
+	for key, record := range records {
+		homes := o.homes(record.Key)
+		trimmed := slices.DeleteFunc(slices.Clone(homes), func(home int32) bool { return starts[home] == 0 })
+		if follows(homes, record.Partition, trimmed) {
+			continue
+		}
+		if follows(homes, homes[len(homes)-1], append(trimmed, record.Partition)) {
+			o.doubts[key] = doubt{record, doubtDeleted}
+		} else {
+			o.doubts[key] = doubt{record, doubtDeletedNoWitness}
 		}
 	}
 }
@@ -83,18 +101,7 @@ func (o *tableOrder) check() *Error {
 	return nil
 }
 
-func (o *tableOrder) doubt(record *Record, cause string) {
-	known, isKnown := o.doubts[string(record.Key)]
-	if !isKnown || known.record.Timestamp.Before(record.Timestamp) {
-		o.doubts[string(record.Key)] = doubt{record, cause}
-	}
-}
-
 func (o *tableOrder) hasGrown() bool { return len(o.counts) > 1 }
-
-func (o *tableOrder) isAtHome(record *Record) bool {
-	return record.Partition == PartitionForKey(record.Key, o.counts[len(o.counts)-1])
-}
 
 // homes returns the partitions that a key has had, with its present one last.
 func (o *tableOrder) homes(key []byte) []int32 {
@@ -105,16 +112,21 @@ func (o *tableOrder) homes(key []byte) []int32 {
 	return homes
 }
 
-// isNewer compares the timestamps. If they are equal, the record in the key's present partition is newer.
-func isNewer(one, other *Record, home int32) bool {
-	if !one.Timestamp.Equal(other.Timestamp) {
-		return one.Timestamp.After(other.Timestamp)
-	}
-	return one.Partition == home || (other.Partition != home && one.Partition > other.Partition)
+// hasSameData tells whether both records are tombstones, or have the same value and headers.
+func hasSameData(one, other *Record) bool {
+	isSame := func(one, other []byte) bool { return (one == nil) == (other == nil) && bytes.Equal(one, other) }
+	isSameHeader := func(one, other Header) bool { return one.Key == other.Key && isSame(one.Value, other.Value) }
+	return isSame(one.Value, other.Value) && (one.Value == nil || slices.EqualFunc(one.Headers, other.Headers, isSameHeader))
 }
 
-// canFollow tells whether a key with these partitions can be written to later after earlier.
-func canFollow(homes []int32, earlier, later int32) bool {
-	first := slices.Index(homes, earlier)
-	return later == homes[len(homes)-1] || (first >= 0 && slices.Contains(homes[first:], later))
+// follows tells whether a key with these homes had left all other partitions for good when it came to the partition.
+func follows(homes []int32, partition int32, others []int32) bool {
+	arrival := max(slices.Index(homes, partition), 0)
+	for _, other := range others {
+		hasLeft := slices.Contains(homes[:arrival], other) && !slices.Contains(homes[arrival:], other)
+		if other != partition && !hasLeft {
+			return false
+		}
+	}
+	return true
 }

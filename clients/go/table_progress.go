@@ -125,6 +125,9 @@ func (p *tableProgress) noteBounds(found *bounds) *Error {
 	if !slices.Equal(found.counts, p.bounds.counts) {
 		return &Error{Code: codeOutdated, Message: "the topic has more partitions"}
 	}
+	if found.hasBrokerTimes != p.bounds.hasBrokerTimes {
+		return &Error{Code: codeOutdated, Message: "the topic has another message.timestamp.type"}
+	}
 	if !hasReached(found.ends, p.offsets) {
 		return &Error{Code: codeOutdated, Message: "the topic has lost records that were read"}
 	}

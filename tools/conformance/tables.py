@@ -127,21 +127,22 @@ def table_moved_keys(trial: Trial) -> None:
     for driver in running, trial.start("table"):
         expect_state(driver, ask(driver, "catch_up"), state, "the table")
 
-    # Some keys now return to their first partition, where their old value is.
-    trial.cluster.run(f"topic alter {trial.name} --partitions 4 --force")
-    expect_state(running, ask(running, "catch_up"), state, "after more partitions")
-
     # These writes are later than their timestamps say, so no table may drop them silently.
     written = trial.produce(message("late", key, timestamp_ms=10**12) for key in late).events("written")
     has_moved = any(one["partition"] != late_before[one["number"]]["partition"] for one in written)
     expect(has_moved, True, "a key with an old timestamp has moved")
     expect(ask(running, "catch_up").get("code"), "INVALID_RECORD", "the error after old timestamps")
     expect_undecided(trial, "write the key again")
-    trial.cluster.run(f"topic alter {trial.name} --config message.timestamp.type=LogAppendTime")
-    expect(entries(ask(trial.start("table"), "list"))["late 0"], "old", "the value when timestamps decide")
-    trial.cluster.run(f"topic alter {trial.name} --delete-config message.timestamp.type")
     put(writer, {**late})
+    running = trial.start("table")
+    expect_state(running, ask(running, "list"), state, "after the keys were written again")
 
+    # Some keys now return to their first partition, where their old value is. Only timestamps can tell that it is old.
+    trial.cluster.run(f"topic alter {trial.name} --partitions 4 --force")
+    refusal = ask(running, "catch_up")
+    expect(refusal.get("code"), "INVALID_RECORD", "the error after keys have moved back")
+    expect("set message.timestamp.type=LogAppendTime" in refusal["message"], True, f"the remedy in {refusal}")
+    trial.cluster.run(f"topic alter {trial.name} --config message.timestamp.type=LogAppendTime")
     expire_tombstones(trial, writer)
     driver = trial.start("table")
     expect_state(driver, ask(driver, "list"), state, "after compaction")

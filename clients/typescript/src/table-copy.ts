@@ -5,7 +5,7 @@ import type { Logger } from "./connection.js";
 import { ThalwegError } from "./error.js";
 import type { Record as WireRecord } from "./gen/thalweg/v1/common_pb.js";
 import { ConsumerRecord, type Header } from "./record.js";
-import type { Order, Written } from "./table-order.js";
+import { type Entry, hasSameData, type Order } from "./table-order.js";
 
 /** The bytes that a record and a header count beside their data. */
 const [RECORD_BYTES, HEADER_BYTES] = [256, 128];
@@ -20,12 +20,6 @@ export interface Change {
   record: ConsumerRecord | undefined;
   /** The key's record until now. `undefined` if the key is new. */
   previous: ConsumerRecord | undefined;
-}
-
-/** A record whose bytes are Latin-1 text. A `Buffer` would keep its whole response in memory. */
-export interface Entry extends Written {
-  value: string | null;
-  headers: Header<string | null>[];
 }
 
 /** A key with its new and its previous entry. */
@@ -74,8 +68,8 @@ function size(key: string, entry: Entry): number {
 export class Copy {
   readonly entries = new Map<string, Entry>();
   readonly order: Order;
-  /** The recent tombstones. Another partition may still bring an older value. */
-  readonly #tombstones = new Map<string, { entry: Entry; round: number }>();
+  /** The last entry in each partition, for the keys that are deleted or in several, and the round of the last change. */
+  readonly #candidates = new Map<string, { entries: Entry[]; round: number }>();
   readonly #topic: string;
   readonly #maxBytes: number;
   readonly #log: Logger;
@@ -104,30 +98,35 @@ export class Copy {
       }
       const entry = toEntry(record);
       const previous = this.entries.get(key);
-      const latest = previous ?? this.#tombstones.get(key)?.entry;
-      if (latest) {
-        if (latest.partition !== entry.partition && !this.#replaces(key, entry, latest)) continue;
-        this.order.noteStored(key, entry);
-        this.#bytes -= size(key, latest);
-        this.#tombstones.delete(key);
-      }
-      this.#bytes += size(key, entry);
-      if (entry.value === null) {
-        this.#tombstones.set(key, { entry, round: this.#round });
-        this.entries.delete(key);
-      } else {
-        this.entries.set(key, entry);
-      }
+      const candidates = this.#note(key, entry, previous);
       this.#checkLimits();
-      if (changes && (previous || entry.value !== null)) changes.push([key, this.entries.get(key), previous]);
+      const latest = candidates.length === 1 ? entry : this.#choose(key, entry, candidates);
+      if (!latest || latest === previous) continue;
+      if (latest.value === null) this.entries.delete(key);
+      else this.entries.set(key, latest);
+      if (changes && (previous || latest.value !== null)) changes.push([key, this.entries.get(key), previous]);
     }
   }
 
-  /** Whether an entry replaces one of another partition. Refuses to drop one that was written later. */
-  #replaces(key: string, entry: Entry, held: Entry): boolean {
-    const later = this.order.later(key, entry, held);
-    if (later !== held || held.offset >= (this.#settled.get(held.partition) ?? 0)) return later === entry;
-    const place = `offset ${entry.offset} of ${this.#topic}-${entry.partition}`;
+  /** Makes an entry the last one of its key in its partition. Returns the last ones of all partitions. */
+  #note(key: string, entry: Entry, previous: Entry | undefined): Entry[] {
+    const entries = [entry];
+    this.#bytes += size(key, entry);
+    for (const one of this.#candidates.get(key)?.entries ?? (previous ? [previous] : [])) {
+      if (one.partition === entry.partition) this.#bytes -= size(key, one);
+      else entries.push(one);
+    }
+    if (entries.length > 1 || entry.value === null) this.#candidates.set(key, { entries, round: this.#round });
+    else this.#candidates.delete(key);
+    return entries;
+  }
+
+  /** Returns the latest candidate, if that is known. Refuses one that was written before the entry just read. */
+  #choose(key: string, read: Entry, candidates: Entry[]): Entry | undefined {
+    const latest = this.order.latest(key, candidates);
+    const isSettled = latest && latest.offset < (this.#settled.get(latest.partition) ?? 0);
+    if (!isSettled || hasSameData(latest, read)) return latest;
+    const place = `offset ${read.offset} of ${this.#topic}-${read.partition}`;
     const text = `${place} has an older timestamp than an earlier record of its key in another partition`;
     throw new ThalwegError("INVALID_RECORD", `${text}; write the right value with a newer timestamp`);
   }
@@ -137,7 +136,7 @@ export class Copy {
       const text = `the table of ${this.#topic} needs more than ${this.#maxBytes} bytes; raise maxBytes`;
       throw new ThalwegError("TABLE_FULL", text);
     }
-    if (this.entries.size + this.#tombstones.size >= MAX_KEYS) {
+    if (Math.max(this.entries.size, this.#candidates.size) >= MAX_KEYS) {
       throw new ThalwegError("TABLE_FULL", `the table of ${this.#topic} has ${MAX_KEYS} keys, the limit in Node.js`);
     }
   }
@@ -151,12 +150,18 @@ export class Copy {
 
   /** Removes the records that the topic no longer has. */
   dropBefore(starts: ReadonlyMap<number, number>): EntryChange[] {
+    const isKept = (entry: Entry) => entry.offset >= (starts.get(entry.partition) ?? 0);
     const gone: EntryChange[] = [];
     for (const [key, entry] of this.entries) {
-      if (entry.offset >= (starts.get(entry.partition) ?? 0)) continue;
+      if (isKept(entry)) continue;
       this.entries.delete(key);
-      this.#bytes -= size(key, entry);
+      if (!this.#candidates.has(key)) this.#bytes -= size(key, entry);
       gone.push([key, undefined, entry]);
+    }
+    for (const [key, known] of this.#candidates) {
+      for (const entry of known.entries) if (!isKept(entry)) this.#bytes -= size(key, entry);
+      known.entries = known.entries.filter(isKept);
+      if (known.entries.length === 0) this.#candidates.delete(key);
     }
     return gone;
   }
@@ -167,13 +172,14 @@ export class Copy {
     this.#beforeRound = new Map(read);
   }
 
-  /** Forgets the tombstones from before this round. All older values have been read. */
+  /** Forgets the tombstones from before this round, unless the topic has grown and keeps them too. */
   endRound(): void {
     this.#settled = this.#beforeRound;
-    for (const [key, { entry, round }] of this.#tombstones) {
+    if (this.order.hasGrown) return;
+    for (const [key, { entries, round }] of this.#candidates) {
       if (round >= this.#round) continue;
-      this.#tombstones.delete(key);
-      this.#bytes -= size(key, entry);
+      this.#candidates.delete(key);
+      for (const entry of entries) this.#bytes -= size(key, entry);
     }
   }
 }

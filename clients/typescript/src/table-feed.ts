@@ -1,8 +1,8 @@
 import type { Connection } from "./connection.js";
 import { asThalwegError, checkFinished, ThalwegError } from "./error.js";
 import { type Chunk, Fetcher, Outage } from "./fetcher.js";
-import { type Change, Copy, differences, type Entry, type EntryChange, toChange } from "./table-copy.js";
-import { Order, UnknownOrder } from "./table-order.js";
+import { type Change, Copy, differences, type EntryChange, toChange } from "./table-copy.js";
+import { type Entry, Order, UnknownOrder } from "./table-order.js";
 import {
   type Bounds,
   hasReached,

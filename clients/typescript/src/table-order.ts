@@ -1,21 +1,31 @@
 // Orders the records that a key has in different partitions. See docs/internals/design/tables.md.
 
+import { isDeepStrictEqual } from "node:util";
 import { partitionForKey } from "./partitioner.js";
+import type { Header } from "./record.js";
 import { type Bounds, type Offsets, Outdated } from "./table-progress.js";
 
 const NO_COUNTS =
   "the key is also in another partition; if the topic has grown, list its earlier numbers of partitions in its " +
   "setting former.partition.counts";
 const AGAINST_MOVES =
-  "its timestamp contradicts the key's moves between partitions; write the key again, or set " +
+  "the key's moves between partitions do not confirm its timestamp; write the key again, or set " +
+  "message.timestamp.type=LogAppendTime to let timestamps decide";
+const NO_WITNESS =
+  "the key has moved back to a former partition, or a writer has another partitioner; set " +
   "message.timestamp.type=LogAppendTime to let timestamps decide";
 const DELETED = "the key belongs to another partition, whose first records are deleted; write the key again";
+const DELETED_NO_WITNESS =
+  "the key may have been in another partition, whose first records are deleted; remove the setting " +
+  "former.partition.counts once all records from before the last addition of partitions are deleted";
 
-/** Where and when a record was written. */
-export interface Written {
+/** A record whose bytes are Latin-1 text. A `Buffer` would keep its whole response in memory. */
+export interface Entry {
   partition: number;
   offset: number;
   timestampMs: number;
+  value: string | null;
+  headers: Header<string | null>[];
 }
 
 /** The latest record of some keys is unknown. */
@@ -23,51 +33,48 @@ export class UnknownOrder extends Outdated {}
 
 /** Decides between the records of a key, and remembers the keys for which it cannot. Keys are Latin-1 text. */
 export class Order {
+  readonly hasGrown: boolean;
   readonly #topic: string;
   readonly #counts: number[];
-  readonly #hasGrown: boolean;
   readonly #hasBrokerTimes: boolean;
-  /** The newest record of each undecided key, and the cause. */
-  readonly #doubts = new Map<string, { record: Written; cause: string }>();
+  /** A record of each undecided key, and the cause. */
+  readonly #doubts = new Map<string, { record: Entry; cause: string }>();
 
   constructor(topic: string, bounds: Bounds) {
     this.#topic = topic;
     this.#counts = bounds.counts;
-    this.#hasGrown = bounds.counts.length > 1;
+    this.hasGrown = bounds.counts.length > 1;
     this.#hasBrokerTimes = bounds.hasBrokerTimes;
   }
 
-  /** Returns the later of two records in different partitions. If that is unknown, it notes a doubt. */
-  later(key: string, one: Written, other: Written): Written | undefined {
+  /** Returns the latest of a key's last records in several partitions. If that is unknown, it notes a doubt. */
+  latest(key: string, records: Entry[]): Entry | undefined {
     const homes = this.#homes(key);
-    const [older, newer] = isNewer(one, other, homes.at(-1)) ? [other, one] : [one, other];
-    if (!this.#hasGrown) {
-      this.#doubt(key, newer, NO_COUNTS);
+    const newest = records.reduce((one, other) => (isNewer(homes, one, other) ? one : other));
+    const rivals = records.filter((one) => !hasSameData(one, newest)).map((one) => one.partition);
+    if (!this.hasGrown) {
+      this.#doubts.set(key, { record: newest, cause: NO_COUNTS });
       return undefined;
     }
-    if (!this.#hasBrokerTimes && !canFollow(homes, older.partition, newer.partition)) {
-      this.#doubt(key, newer, AGAINST_MOVES);
-      return undefined;
-    }
-    return newer;
-  }
-
-  /** Ends the doubt about a key if this record is newer, and in the key's present partition. */
-  noteStored(key: string, record: Written): void {
-    const doubted = this.#doubts.get(key)?.record;
-    if (!doubted || !this.#hasGrown) return;
-    if (record.timestampMs >= doubted.timestampMs && record.partition === this.#homes(key).at(-1)) {
+    if (this.#hasBrokerTimes || follows(homes, newest.partition, rivals)) {
       this.#doubts.delete(key);
+      return newest;
     }
+    const partitions = records.map((one) => one.partition);
+    const canRewrite = follows(homes, homes.at(-1), partitions);
+    this.#doubts.set(key, { record: newest, cause: canRewrite ? AGAINST_MOVES : NO_WITNESS });
+    return undefined;
   }
 
   /** Doubts the records whose successor in another partition may be deleted. */
-  noteLoaded(records: ReadonlyMap<string, Written>, starts: Offsets): void {
-    if (!this.#hasGrown || starts.values().every((start) => start === 0)) return;
+  noteLoaded(records: ReadonlyMap<string, Entry>, starts: Offsets): void {
+    if (!this.hasGrown || starts.values().every((start) => start === 0)) return;
     for (const [key, record] of records) {
       const homes = this.#homes(key);
-      const hasDeletions = homes.some((home) => home !== record.partition && starts.get(home));
-      if (record.partition !== homes.at(-1) && hasDeletions) this.#doubt(key, record, DELETED);
+      const trimmed = homes.filter((home) => starts.get(home));
+      if (follows(homes, record.partition, trimmed)) continue;
+      const canRewrite = follows(homes, homes.at(-1), [...trimmed, record.partition]);
+      this.#doubts.set(key, { record, cause: canRewrite ? DELETED : DELETED_NO_WITNESS });
     }
   }
 
@@ -80,11 +87,6 @@ export class Order {
     throw new UnknownOrder(`${place} may not be the latest record of its key (${count}): ${first.cause}`);
   }
 
-  #doubt(key: string, record: Written, cause: string): void {
-    const known = this.#doubts.get(key)?.record;
-    if (!known || known.timestampMs < record.timestampMs) this.#doubts.set(key, { record, cause });
-  }
-
   /** Returns the partitions that the key has had, with its present one last. */
   #homes(key: string): number[] {
     const bytes = Buffer.from(key, "latin1");
@@ -92,13 +94,19 @@ export class Order {
   }
 }
 
-/** Compares the timestamps. If they are equal, the record in the key's present partition is newer. */
-function isNewer(one: Written, other: Written, home: number | undefined): boolean {
-  if (one.timestampMs !== other.timestampMs) return one.timestampMs > other.timestampMs;
-  return one.partition === home || (other.partition !== home && one.partition > other.partition);
+/** Whether both records are tombstones, or have the same value and headers. */
+export function hasSameData(one: Entry, other: Entry): boolean {
+  return one.value === other.value && (one.value === null || isDeepStrictEqual(one.headers, other.headers));
 }
 
-/** Whether a key with these partitions can be written to `later` after `earlier`. */
-function canFollow(homes: number[], earlier: number, later: number): boolean {
-  return later === homes.at(-1) || (homes.includes(earlier) && homes.includes(later, homes.indexOf(earlier)));
+/** Compares the timestamps. If they are equal, the record in the key's later home is newer. */
+function isNewer(homes: number[], one: Entry, other: Entry): boolean {
+  const byArrival = homes.lastIndexOf(one.partition) - homes.lastIndexOf(other.partition);
+  return (one.timestampMs - other.timestampMs || byArrival || one.partition - other.partition) > 0;
+}
+
+/** Whether a key with these homes had left all other partitions for good when it came to `partition`. */
+function follows(homes: (number | undefined)[], partition: number | undefined, others: number[]): boolean {
+  const arrival = homes.indexOf(partition);
+  return others.every((other) => other === partition || (homes.includes(other) && homes.lastIndexOf(other) < arrival));
 }

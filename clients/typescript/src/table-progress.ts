@@ -105,6 +105,9 @@ export class Progress {
   noteBounds(bounds: Bounds): void {
     if (bounds.topicId !== this.bounds.topicId) throw new Outdated("the topic was deleted and created again");
     if (!isDeepStrictEqual(bounds.counts, this.bounds.counts)) throw new Outdated("the topic has more partitions");
+    if (bounds.hasBrokerTimes !== this.bounds.hasBrokerTimes) {
+      throw new Outdated("the topic has another message.timestamp.type");
+    }
     if (!hasReached(bounds.ends, this.offsets)) throw new Outdated("the topic has lost records that were read");
     this.bounds = bounds;
     this.#tombstoneMs = Math.min(this.#tombstoneMs, bounds.tombstoneMs);

@@ -3,8 +3,9 @@ import type { Connection } from "./connection.js";
 import { asThalwegError, checkHandler, copyOf, hasCode, invalid, isRetriable, ThalwegError } from "./error.js";
 import { parse } from "./options.js";
 import type { ConsumerRecord, Position } from "./record.js";
-import { type Change, type Entry, toRecord } from "./table-copy.js";
+import { type Change, toRecord } from "./table-copy.js";
 import { Feed } from "./table-feed.js";
+import type { Entry } from "./table-order.js";
 import { type Bounds, hasReached, lookUp } from "./table-progress.js";
 import { after, backoff, now, parseWait, sleep, type WaitOptions } from "./waiting.js";
 

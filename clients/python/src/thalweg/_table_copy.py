@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from ._errors import Error, log
 from ._records import Record
-from ._table_order import Order
+from ._table_order import Order, has_same_data
 
 DEFAULT_MAX_BYTES = 256 << 20
 # The bytes that a record and a header count beside their data.
@@ -36,8 +36,9 @@ class Copy:
         self._topic, self._max_bytes = topic, max_bytes
         self.order = order
         self.records: dict[bytes, Record] = {}
-        # The recent tombstones, with the number of their round. Another partition may still bring an older value.
-        self._tombstones: dict[bytes, tuple[Record, int]] = {}
+        # The last record in each partition, for the keys that are deleted or in several partitions, and the round
+        # of the last change.
+        self._candidates: dict[bytes, tuple[list[Record], int]] = {}
         self._round = 0
         # The offsets that were read before the running round, and before the last complete one.
         # All unread records were written after those below the settled offsets.
@@ -48,40 +49,47 @@ class Copy:
 
     def apply(self, records: Iterable[Record], changes: list[Change] | None) -> None:
         """Applies the next records of a partition, and adds the changes to the list."""
-        held, tombstones = self.records, self._tombstones
         for record in records:
             if (key := record.key) is None:
                 self._warn_of_missing_key(record)
                 continue
-            latest = previous = held.get(key)
-            if not previous and key in tombstones:
-                latest = tombstones[key][0]
-            if latest:
-                if latest.partition != record.partition and not self._replaces(key, record, latest):
-                    continue
-                self.order.note_stored(key, record)
-                self._bytes -= _size(latest)
-                tombstones.pop(key, None)
-            self._bytes += _size(record)
-            if self._bytes > self._max_bytes:
-                text = f"the table of {self._topic} needs more than {self._max_bytes} bytes; raise max_bytes"
-                raise Error("TABLE_FULL", text)
-            if record.value is None:
-                tombstones[key] = record, self._round
-                held.pop(key, None)
+            previous = self.records.get(key)
+            candidates = self._note(key, record, previous)
+            latest = record if len(candidates) == 1 else self._choose(key, record, candidates)
+            if latest is None or latest is previous:
+                continue
+            if latest.value is None:
+                self.records.pop(key, None)
             else:
-                held[key] = record
-            if changes is not None and (previous or record.value is not None):
-                changes.append(Change(key, held.get(key), previous))
+                self.records[key] = latest
+            if changes is not None and (previous or latest.value is not None):
+                changes.append(Change(key, self.records.get(key), previous))
 
-    def _replaces(self, key: bytes, record: Record, held: Record) -> bool:
-        """Returns whether a record replaces one of another partition. Refuses to drop one that was written later."""
-        later = self.order.later(key, record, held)
-        if later is held and held.offset < self._settled.get(held.partition, 0):
-            place = f"offset {record.offset} of {self._topic}-{record.partition}"
+    def _note(self, key: bytes, record: Record, previous: Record | None) -> list[Record]:
+        """Makes a record the last one of its key in its partition. Returns the last ones of all partitions."""
+        before, _ = self._candidates.pop(key, ([previous] if previous else [], 0))
+        candidates = [record]
+        self._bytes += _size(record)
+        for one in before:
+            if one.partition == record.partition:
+                self._bytes -= _size(one)
+            else:
+                candidates.append(one)
+        if self._bytes > self._max_bytes:
+            text = f"the table of {self._topic} needs more than {self._max_bytes} bytes; raise max_bytes"
+            raise Error("TABLE_FULL", text)
+        if len(candidates) > 1 or record.value is None:
+            self._candidates[key] = candidates, self._round
+        return candidates
+
+    def _choose(self, key: bytes, read: Record, candidates: list[Record]) -> Record | None:
+        """Returns the latest candidate, if that is known. Refuses one that was written before the record just read."""
+        latest = self.order.latest(key, candidates)
+        if latest and latest.offset < self._settled.get(latest.partition, 0) and not has_same_data(latest, read):
+            place = f"offset {read.offset} of {self._topic}-{read.partition}"
             text = f"{place} has an older timestamp than an earlier record of its key in another partition"
             raise Error("INVALID_RECORD", f"{text}; write the right value with a newer timestamp")
-        return later is record
+        return latest
 
     def _warn_of_missing_key(self, record: Record) -> None:
         if not self._has_warned:
@@ -93,7 +101,14 @@ class Copy:
         """Removes the records that the topic no longer has."""
         gone = [Change(key, None, one) for key, one in self.records.items() if one.offset < starts[one.partition]]
         for change in gone:
-            self._bytes -= _size(self.records.pop(change.key))
+            record = self.records.pop(change.key)
+            if change.key not in self._candidates:
+                self._bytes -= _size(record)
+        for key, (candidates, _) in list(self._candidates.items()):
+            self._bytes -= sum(_size(one) for one in candidates if one.offset < starts[one.partition])
+            candidates[:] = [one for one in candidates if one.offset >= starts[one.partition]]
+            if not candidates:
+                del self._candidates[key]
         return gone
 
     def begin_round(self, read: dict[int, int]) -> None:
@@ -102,10 +117,13 @@ class Copy:
         self._before_round = read.copy()
 
     def end_round(self) -> None:
-        """Forgets the tombstones from before this round. All older values have been read."""
+        """Forgets the tombstones from before this round, unless the topic has grown and keeps them too."""
         self._settled = self._before_round
-        for key in [key for key, (_, number) in self._tombstones.items() if number < self._round]:
-            self._bytes -= _size(self._tombstones.pop(key)[0])
+        if self.order.has_grown:
+            return
+        for key in [key for key, (_, number) in self._candidates.items() if number < self._round]:
+            candidates, _ = self._candidates.pop(key)
+            self._bytes -= sum(map(_size, candidates))
 
 
 def differences(old: dict[bytes, Record], new: dict[bytes, Record]) -> Iterator[Change]:

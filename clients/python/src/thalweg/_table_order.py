@@ -1,5 +1,7 @@
 """Orders the records that a key has in different partitions. See docs/internals/design/tables.md."""
 
+from collections.abc import Iterable
+
 from ._partitioner import partition_for_key
 from ._records import Record
 from ._table_progress import Bounds, Outdated
@@ -9,10 +11,18 @@ _NO_COUNTS = (
     "setting former.partition.counts"
 )
 _AGAINST_MOVES = (
-    "its timestamp contradicts the key's moves between partitions; write the key again, or set "
+    "the key's moves between partitions do not confirm its timestamp; write the key again, or set "
+    "message.timestamp.type=LogAppendTime to let timestamps decide"
+)
+_NO_WITNESS = (
+    "the key has moved back to a former partition, or a writer has another partitioner; set "
     "message.timestamp.type=LogAppendTime to let timestamps decide"
 )
 _DELETED = "the key belongs to another partition, whose first records are deleted; write the key again"
+_DELETED_NO_WITNESS = (
+    "the key may have been in another partition, whose first records are deleted; remove the setting "
+    "former.partition.counts once all records from before the last addition of partitions are deleted"
+)
 
 
 class UnknownOrder(Outdated):
@@ -25,44 +35,39 @@ class Order:
     def __init__(self, topic: str, bounds: Bounds) -> None:
         self._topic = topic
         self._counts = bounds.counts
-        self._has_grown = len(bounds.counts) > 1
+        self.has_grown = len(bounds.counts) > 1
         self._has_broker_times = bounds.has_broker_times
-        # The newest record of each undecided key, and the cause.
+        # A record of each undecided key, and the cause.
         self._doubts: dict[bytes, tuple[Record, str]] = {}
 
-    def later(self, key: bytes, one: Record, other: Record) -> Record | None:
-        """Returns the later of two records in different partitions. If that is unknown, it notes a doubt."""
+    def latest(self, key: bytes, records: list[Record]) -> Record | None:
+        """Returns the latest of a key's last records in several partitions. If that is unknown, it notes a doubt."""
         homes = self._homes(key)
-
-        def rank(record: Record) -> tuple[int, bool, int]:
-            return record.timestamp_ms, record.partition == homes[-1], record.partition
-
-        older, newer = sorted((one, other), key=rank)
-        if not self._has_grown:
-            self._doubt(key, newer, _NO_COUNTS)
-            return None
-        if not self._has_broker_times and not _can_follow(homes, older.partition, newer.partition):
-            self._doubt(key, newer, _AGAINST_MOVES)
-            return None
-        return newer
-
-    def note_stored(self, key: bytes, record: Record) -> None:
-        """Ends the doubt about a key if this record is newer, and in the key's present partition."""
-        if key not in self._doubts or not self._has_grown:
-            return
-        doubted, _ = self._doubts[key]
-        if record.timestamp_ms >= doubted.timestamp_ms and record.partition == self._homes(key)[-1]:
-            del self._doubts[key]
+        arrivals = {home: at for at, home in enumerate(homes)}
+        newest = max(records, key=lambda one: (one.timestamp_ms, arrivals.get(one.partition, -1), one.partition))
+        rivals = [one.partition for one in records if not has_same_data(one, newest)]
+        if not self.has_grown:
+            cause = _NO_COUNTS
+        elif self._has_broker_times or _follows(homes, newest.partition, rivals):
+            self._doubts.pop(key, None)
+            return newest
+        elif _follows(homes, homes[-1], [one.partition for one in records]):
+            cause = _AGAINST_MOVES
+        else:
+            cause = _NO_WITNESS
+        self._doubts[key] = newest, cause
+        return None
 
     def note_loaded(self, records: dict[bytes, Record], starts: dict[int, int]) -> None:
         """Doubts the records whose successor in another partition may be deleted."""
-        if not self._has_grown or not any(starts.values()):
+        if not self.has_grown or not any(starts.values()):
             return
         for key, record in records.items():
             homes = self._homes(key)
-            has_deletions = any(home != record.partition and starts.get(home) for home in homes)
-            if record.partition != homes[-1] and has_deletions:
-                self._doubt(key, record, _DELETED)
+            trimmed = [home for home in homes if starts.get(home)]
+            if not _follows(homes, record.partition, trimmed):
+                can_rewrite = _follows(homes, homes[-1], [*trimmed, record.partition])
+                self._doubts[key] = record, _DELETED if can_rewrite else _DELETED_NO_WITNESS
 
     def check(self) -> None:
         """Raises `UnknownOrder` if there is a doubt."""
@@ -72,15 +77,17 @@ class Order:
             count = f"undecided keys: {len(self._doubts)}"
             raise UnknownOrder(f"{place} may not be the latest record of its key ({count}): {cause}")
 
-    def _doubt(self, key: bytes, record: Record, cause: str) -> None:
-        if key not in self._doubts or self._doubts[key][0].timestamp_ms < record.timestamp_ms:
-            self._doubts[key] = record, cause
-
     def _homes(self, key: bytes) -> list[int]:
         """Returns the partitions that the key has had, with its present one last."""
         return [partition_for_key(key, count) for count in self._counts]
 
 
-def _can_follow(homes: list[int], earlier: int, later: int) -> bool:
-    """Returns whether a key with these partitions can be written to `later` after `earlier`."""
-    return later == homes[-1] or (earlier in homes and later in homes[homes.index(earlier) :])
+def has_same_data(one: Record, other: Record) -> bool:
+    """Returns whether both records are tombstones, or have the same value and headers."""
+    return one.value == other.value and (one.value is None or one.headers == other.headers)
+
+
+def _follows(homes: list[int], partition: int, others: Iterable[int]) -> bool:
+    """Returns whether a key with these homes had left all other partitions for good when it came to `partition`."""
+    arrival = homes.index(partition) if partition in homes else 0
+    return all(other == partition or (other in homes[:arrival] and other not in homes[arrival:]) for other in others)

@@ -93,6 +93,8 @@ class Progress:
             raise Outdated("the topic was deleted and created again")
         if bounds.counts != self.bounds.counts:
             raise Outdated("the topic has more partitions")
+        if bounds.has_broker_times != self.bounds.has_broker_times:
+            raise Outdated("the topic has another message.timestamp.type")
         if not has_reached(bounds.ends, self.offsets):
             raise Outdated("the topic has lost records that were read")
         self.bounds = bounds

@@ -1,7 +1,7 @@
 //! The records of a table, and the rules by which they change.
 
 use super::TableError;
-use super::order::{Later, Order};
+use super::order::{Order, has_same_data};
 use super::progress::Offsets;
 use crate::{ConsumerRecord, RecordHeader};
 use bytes::Bytes;
@@ -30,14 +30,21 @@ pub struct TableChange {
     pub previous: Option<Arc<ConsumerRecord>>,
 }
 
+/// The last record of a key in each partition.
+struct Candidates {
+    records: Vec<Arc<ConsumerRecord>>,
+    /// The round of the last change.
+    round: u64,
+}
+
 /// The latest record of each key, from one pass over a topic.
 pub(super) struct TableCopy {
     topic: TopicName,
     max_bytes: usize,
     pub(super) order: Order,
     pub(super) records: Arc<RwLock<Records>>,
-    /// The recent tombstones, with the number of their round. Another partition may still bring an older value.
-    tombstones: HashMap<Bytes, (Arc<ConsumerRecord>, u64)>,
+    /// The keys that are deleted, or in several partitions.
+    candidates: HashMap<Bytes, Candidates>,
     round: u64,
     /// The offsets that were read before the running round.
     before_round: Offsets,
@@ -49,16 +56,15 @@ pub(super) struct TableCopy {
 
 impl TableCopy {
     pub(super) fn new(topic: TopicName, max_bytes: usize, order: Order) -> TableCopy {
-        let (records, tombstones, before_round, settled) = Default::default();
         TableCopy {
             topic,
             max_bytes,
             order,
-            records,
-            tombstones,
+            records: Arc::default(),
+            candidates: HashMap::new(),
             round: 0,
-            before_round,
-            settled,
+            before_round: Offsets::new(),
+            settled: Offsets::new(),
             bytes: 0,
             has_warned: false,
         }
@@ -70,58 +76,95 @@ impl TableCopy {
         records: Vec<ConsumerRecord>,
         mut changes: Option<&mut Vec<TableChange>>,
     ) -> Result<(), TableError> {
-        let mut held = self.records.write();
+        let shared = Arc::clone(&self.records);
+        let mut held = shared.write();
         for record in records {
-            let Some(key) = &record.key else {
+            if record.key.is_none() {
                 if !std::mem::replace(&mut self.has_warned, true) {
                     tracing::warn!(at = %record.at(), offset = %record.offset, "a table ignores records without a key");
                 }
                 continue;
-            };
-            let latest = held.get(key).or_else(|| self.tombstones.get(key).map(|(tombstone, _)| tombstone));
-            if let Some(other) = latest.filter(|one| one.partition != record.partition) {
-                let is_settled = self.settled.get(&other.partition).is_some_and(|end| other.offset < *end);
-                match self.order.later(key, &record, other) {
-                    Later::Read => {}
-                    Later::Held if is_settled => {
-                        return Err(TableError::OlderTimestamp { at: record.at(), offset: record.offset });
-                    }
-                    Later::Held | Later::Unknown => continue,
-                }
             }
-            self.order.note_stored(key, &record);
-            self.bytes = self.bytes + size(&record) - latest.map_or(0, |one| size(one));
-            if self.bytes > self.max_bytes {
-                return Err(TableError::Full { topic: self.topic.clone(), max_bytes: self.max_bytes });
-            }
-            // An insertion would keep the old key, which shares its memory with the old value.
-            let previous = latest.is_some().then(|| held.remove(key)).flatten();
-            self.tombstones.remove(key);
             let (key, record) = detach(record);
-            let current = record.value.is_some().then(|| Arc::clone(&record));
+            let candidates = self.note(&key, &record, held.get(&key))?;
+            let Some(latest) = self.choose(&key, &record, &candidates)? else { continue };
+            if held.get(&key).is_some_and(|previous| Arc::ptr_eq(previous, &latest)) {
+                continue;
+            }
+            // A key shares its memory with its record's value, so the map must have the key of the latest record.
+            let previous = held.remove(&key);
+            let key = latest.key.clone().unwrap_or(key);
+            let current = latest.value.is_some().then_some(latest);
+            if let Some(current) = &current {
+                held.insert(key.clone(), Arc::clone(current));
+            }
             let is_change = previous.is_some() || current.is_some();
             if is_change && let Some(changes) = changes.as_deref_mut() {
-                changes.push(TableChange { key: key.clone(), record: current, previous });
-            }
-            if record.value.is_some() {
-                held.insert(key, record);
-            } else {
-                self.tombstones.insert(key, (record, self.round));
+                changes.push(TableChange { key, record: current, previous });
             }
         }
         Ok(())
     }
 
+    /// Makes a record the last one of its key in its partition. Returns the last ones of all partitions.
+    fn note(
+        &mut self,
+        key: &Bytes,
+        record: &Arc<ConsumerRecord>,
+        previous: Option<&Arc<ConsumerRecord>>,
+    ) -> Result<Vec<Arc<ConsumerRecord>>, TableError> {
+        let mut records = match self.candidates.remove(key) {
+            Some(known) => known.records,
+            None => Vec::from_iter(previous.cloned()),
+        };
+        for replaced in records.extract_if(.., |one| one.partition == record.partition) {
+            self.bytes -= size(&replaced);
+        }
+        records.push(Arc::clone(record));
+        self.bytes += size(record);
+        if self.bytes > self.max_bytes {
+            return Err(TableError::Full { topic: self.topic.clone(), max_bytes: self.max_bytes });
+        }
+        if records.len() > 1 || record.value.is_none() {
+            self.candidates.insert(key.clone(), Candidates { records: records.clone(), round: self.round });
+        }
+        Ok(records)
+    }
+
+    /// The latest candidate, if that is known. Refuses one that was written before the record just read.
+    fn choose(
+        &mut self,
+        key: &[u8],
+        read: &ConsumerRecord,
+        candidates: &[Arc<ConsumerRecord>],
+    ) -> Result<Option<Arc<ConsumerRecord>>, TableError> {
+        if let [only] = candidates {
+            return Ok(Some(Arc::clone(only)));
+        }
+        let Some(latest) = self.order.latest(key, candidates) else { return Ok(None) };
+        if is_before(&latest, &self.settled) && !has_same_data(&latest, read) {
+            return Err(TableError::OlderTimestamp { at: read.at(), offset: read.offset });
+        }
+        Ok(Some(latest))
+    }
+
     /// Removes the records that the topic no longer has.
     pub(super) fn drop_before(&mut self, starts: &Offsets) -> Vec<TableChange> {
         let mut held = self.records.write();
-        let gone =
-            held.extract_if(|_, one| starts.get(&one.partition).is_some_and(|start| one.offset < *start));
-        let change = |(key, previous): (Bytes, Arc<ConsumerRecord>)| {
-            self.bytes -= size(&previous);
-            TableChange { key, record: None, previous: Some(previous) }
-        };
-        gone.map(change).collect()
+        let mut gone = Vec::new();
+        for (key, previous) in held.extract_if(|_, one| is_before(one, starts)) {
+            if !self.candidates.contains_key(&key) {
+                self.bytes -= size(&previous);
+            }
+            gone.push(TableChange { key, record: None, previous: Some(previous) });
+        }
+        self.candidates.retain(|_, known| {
+            for deleted in known.records.extract_if(.., |one| is_before(one, starts)) {
+                self.bytes -= size(&deleted);
+            }
+            !known.records.is_empty()
+        });
+        gone
     }
 
     /// Notes that the ends of a new round are looked up after all records so far.
@@ -130,13 +173,20 @@ impl TableCopy {
         self.before_round.clone_from(read);
     }
 
-    /// Forgets the tombstones from before this round. All older values have been read.
+    /// Forgets the tombstones from before this round, unless the topic has grown and keeps them too.
     pub(super) fn end_round(&mut self) {
         self.settled.clone_from(&self.before_round);
-        for (_, (tombstone, _)) in self.tombstones.extract_if(|_, (_, round)| *round < self.round) {
-            self.bytes -= size(&tombstone);
+        if self.order.has_grown() {
+            return;
+        }
+        for (_, known) in self.candidates.extract_if(|_, known| known.round < self.round) {
+            self.bytes -= known.records.iter().map(|one| size(one)).sum::<usize>();
         }
     }
+}
+
+fn is_before(record: &ConsumerRecord, offsets: &Offsets) -> bool {
+    offsets.get(&record.partition).is_some_and(|offset| record.offset < *offset)
 }
 
 /// The changes that lead from the old records to the new ones.

@@ -6,6 +6,8 @@ mod error;
 mod feed;
 mod order;
 mod progress;
+#[cfg(test)]
+mod tests;
 
 pub use copy::TableChange;
 pub use error::TableError;

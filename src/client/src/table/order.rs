@@ -6,29 +6,25 @@ use super::progress::{Offsets, Outdated};
 use crate::ConsumerRecord;
 use bytes::Bytes;
 use std::collections::HashMap;
+use std::sync::Arc;
 use thalweg_types::partitioner::partition_for_key;
-use thalweg_types::{Offset, PartitionId, Timestamp, TopicPartition};
+use thalweg_types::{Offset, PartitionId};
 
 const NO_COUNTS: &str = "the key is also in another partition; if the topic has grown, list its earlier numbers of \
     partitions in its setting former.partition.counts";
-const AGAINST_MOVES: &str = "its timestamp contradicts the key's moves between partitions; write the key again, or \
-    set message.timestamp.type=LogAppendTime to let timestamps decide";
+const AGAINST_MOVES: &str = "the key's moves between partitions do not confirm its timestamp; write the key again, \
+    or set message.timestamp.type=LogAppendTime to let timestamps decide";
+const NO_WITNESS: &str = "the key has moved back to a former partition, or a writer has another partitioner; set \
+    message.timestamp.type=LogAppendTime to let timestamps decide";
 const DELETED: &str =
     "the key belongs to another partition, whose first records are deleted; write the key again";
+const DELETED_NO_WITNESS: &str = "the key may have been in another partition, whose first records are deleted; \
+    remove the setting former.partition.counts once all records from before the last addition of partitions are \
+    deleted";
 
-/// Which of two records was written later.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Later {
-    Read,
-    Held,
-    Unknown,
-}
-
-/// The newest record of an undecided key.
+/// A record of an undecided key.
 struct Doubt {
-    at: TopicPartition,
-    offset: Offset,
-    timestamp: Timestamp,
+    record: Arc<ConsumerRecord>,
     cause: &'static str,
 }
 
@@ -48,29 +44,29 @@ impl Order {
         }
     }
 
-    /// Decides between two records in different partitions. If it cannot, it notes a doubt.
-    pub(super) fn later(&mut self, key: &[u8], read: &ConsumerRecord, held: &ConsumerRecord) -> Later {
+    /// The latest of a key's last records in several partitions. If that is unknown, it notes a doubt.
+    pub(super) fn latest(
+        &mut self,
+        key: &[u8],
+        records: &[Arc<ConsumerRecord>],
+    ) -> Option<Arc<ConsumerRecord>> {
         let homes = self.homes(key);
-        let rank = |one: &ConsumerRecord| (one.timestamp, homes.ends_with(&[one.partition]), one.partition);
-        let later = if rank(read) > rank(held) { Later::Read } else { Later::Held };
-        let (older, newer) = if later == Later::Read { (held, read) } else { (read, held) };
-        if !self.has_grown() {
-            self.doubt(key, newer, NO_COUNTS);
-            return Later::Unknown;
-        }
-        if !self.has_broker_times && !can_follow(&homes, older.partition, newer.partition) {
-            self.doubt(key, newer, AGAINST_MOVES);
-            return Later::Unknown;
-        }
-        later
-    }
-
-    /// Ends the doubt about a key if this record is newer, and in the key's present partition.
-    pub(super) fn note_stored(&mut self, key: &[u8], record: &ConsumerRecord) {
-        let is_newer = self.doubts.get(key).is_some_and(|doubt| record.timestamp >= doubt.timestamp);
-        if is_newer && self.has_grown() && self.homes(key).ends_with(&[record.partition]) {
+        let arrival = |partition: PartitionId| homes.iter().rposition(|home| *home == partition);
+        let newest =
+            records.iter().max_by_key(|one| (one.timestamp, arrival(one.partition), one.partition))?;
+        let rivals = records.iter().filter(|one| !has_same_data(one, newest)).map(|one| one.partition);
+        let cause = if !self.has_grown() {
+            NO_COUNTS
+        } else if self.has_broker_times || follows(&homes, newest.partition, rivals) {
             self.doubts.remove(key);
-        }
+            return Some(Arc::clone(newest));
+        } else if can_rewrite(&homes, records.iter().map(|one| one.partition)) {
+            AGAINST_MOVES
+        } else {
+            NO_WITNESS
+        };
+        self.doubts.insert(Bytes::copy_from_slice(key), Doubt { record: Arc::clone(newest), cause });
+        None
     }
 
     /// Doubts the records whose successor in another partition may be deleted.
@@ -78,34 +74,29 @@ impl Order {
         if !self.has_grown() || starts.values().all(|start| *start == Offset::ZERO) {
             return;
         }
+        let is_trimmed = |home: &PartitionId| starts.get(home).is_some_and(|start| *start > Offset::ZERO);
         for (key, record) in records {
             let homes = self.homes(key);
-            let has_deletions = |home: &PartitionId| {
-                *home != record.partition && starts.get(home).is_some_and(|start| *start > Offset::ZERO)
-            };
-            if !homes.ends_with(&[record.partition]) && homes.iter().any(has_deletions) {
-                self.doubt(key, record, DELETED);
+            let trimmed = homes.iter().copied().filter(is_trimmed);
+            if !follows(&homes, record.partition, trimmed.clone()) {
+                let partitions = trimmed.chain([record.partition]);
+                let cause = if can_rewrite(&homes, partitions) { DELETED } else { DELETED_NO_WITNESS };
+                self.doubts.insert(key.clone(), Doubt { record: Arc::clone(record), cause });
             }
         }
     }
 
     /// Fails if there is a doubt.
     pub(super) fn check(&self) -> Result<(), Outdated> {
-        let Some(Doubt { at, offset, cause, .. }) = self.doubts.values().next() else { return Ok(()) };
+        let Some(Doubt { record, cause }) = self.doubts.values().next() else { return Ok(()) };
+        let place = format!("offset {} of {}", record.offset, record.at());
         let count = self.doubts.len();
         Err(Outdated::UnknownOrder(format!(
-            "offset {offset} of {at} may not be the latest record of its key (undecided keys: {count}): {cause}"
+            "{place} may not be the latest record of its key (undecided keys: {count}): {cause}"
         )))
     }
 
-    fn doubt(&mut self, key: &[u8], record: &ConsumerRecord, cause: &'static str) {
-        if self.doubts.get(key).is_none_or(|known| known.timestamp < record.timestamp) {
-            let doubt = Doubt { at: record.at(), offset: record.offset, timestamp: record.timestamp, cause };
-            self.doubts.insert(Bytes::copy_from_slice(key), doubt);
-        }
-    }
-
-    fn has_grown(&self) -> bool {
+    pub(super) fn has_grown(&self) -> bool {
         self.counts.len() > 1
     }
 
@@ -115,8 +106,22 @@ impl Order {
     }
 }
 
-/// Whether a key with these partitions can be written to `later` after `earlier`.
-fn can_follow(homes: &[PartitionId], earlier: PartitionId, later: PartitionId) -> bool {
-    let mut from_earlier = homes.iter().skip_while(|home| **home != earlier);
-    homes.ends_with(&[later]) || from_earlier.any(|home| *home == later)
+/// Whether both records are tombstones, or have the same value and headers.
+pub(super) fn has_same_data(one: &ConsumerRecord, other: &ConsumerRecord) -> bool {
+    one.value == other.value && (one.value.is_none() || one.headers == other.headers)
+}
+
+/// Whether a key with these homes had left all other partitions for good when it came to `partition`.
+fn follows(
+    homes: &[PartitionId],
+    partition: PartitionId,
+    mut others: impl Iterator<Item = PartitionId>,
+) -> bool {
+    let (before, since) = homes.split_at(homes.iter().position(|home| *home == partition).unwrap_or(0));
+    others.all(|other| other == partition || (before.contains(&other) && !since.contains(&other)))
+}
+
+/// Whether a new record in the key's present partition would follow those in these partitions.
+fn can_rewrite(homes: &[PartitionId], partitions: impl Iterator<Item = PartitionId>) -> bool {
+    homes.last().is_some_and(|present| follows(homes, *present, partitions))
 }

@@ -19,6 +19,8 @@ pub(super) enum Outdated {
     MissedTombstones,
     #[error("the topic has more partitions")]
     Grown,
+    #[error("the topic has another message.timestamp.type")]
+    TimestampType,
     #[error("{0}")]
     UnknownOrder(String),
 }
@@ -63,7 +65,11 @@ impl Progress {
         if bounds.counts != self.bounds.counts {
             return Err(Outdated::Grown);
         }
-        if !has_reached(&bounds.ends, read) {
+        if bounds.has_broker_times != self.bounds.has_broker_times {
+            return Err(Outdated::TimestampType);
+        }
+        // The reader may have fetched deleted records, which the copy would take and never drop.
+        if !has_reached(&bounds.ends, read) || !has_reached(&self.offsets, &bounds.starts) {
             return Err(Outdated::Truncated);
         }
         // A new leader may lack records that only the previous one had.
