@@ -26,8 +26,9 @@ pub use data::{
 pub use imports::{declared_id, defined_types, imports, path_of_address};
 pub use parsed::{Parsed, Referenced};
 pub use registry::{
-    AllRights, Change, Draft, IdBlocks, MAX_VERSIONS, MirrorDifferences, Registry, RegistryFormat,
-    RestoreWarnings, Rights, SourceRegistry, TopicOwners, Totals, check_size, check_subject, takes_ids,
+    AllRights, Change, Draft, IdBlocks, MAX_VERSIONS, MirrorDifferences, NoIdBlocks, Registry,
+    RegistryFormat, RestoreWarnings, Rights, SourceRegistry, TopicOwners, Totals, check_size, check_subject,
+    takes_ids,
 };
 
 use thalweg_proto::ApiError;

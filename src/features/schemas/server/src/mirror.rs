@@ -54,7 +54,7 @@ impl Schemas {
             if is_refused {
                 registry.register_without_change(request, rights)
             } else if has_mirror {
-                registry.register_beside_source(blocks.clone(), request, rights)
+                registry.register_beside_source(blocks, request, rights)
             } else {
                 registry.register(request, rights)
             }

@@ -1,12 +1,11 @@
 //! Keeps the ids of two states of a registry apart. Records and running producers keep an id even if the
 //! registry that gave it is lost.
 
+use super::Registry;
 use super::records::Key;
 use super::register::is_same;
-use super::{Registry, forbidden};
 use ring::digest::{SHA256, digest};
 use std::collections::BTreeSet;
-use thalweg_proto::ApiError;
 use thalweg_proto::internal::v1::{SchemaRecord, StoredSchema, StoredSchemaVersion};
 use thalweg_types::Timestamp;
 use thalweg_types::access::MAX_FREELY_IMPORTED_ID;
@@ -31,6 +30,10 @@ pub struct IdBlocks {
     first_id: i32,
 }
 
+/// No blocks are certain to differ from those of all sources of a cluster.
+#[derive(Debug, Clone, Copy)]
+pub struct NoIdBlocks;
+
 fn hash_of(cluster_id: &str) -> u64 {
     let hash = digest(&SHA256, cluster_id.as_bytes());
     u64::from_be_bytes(*hash.as_ref().first_chunk().expect("a SHA-256 has 32 bytes"))
@@ -52,8 +55,8 @@ impl IdBlocks {
     /// hashes differ, and of its own value there. The source can have a spare series too, but if that is for the same bit,
     /// it is for the other value.
     ///
-    /// Errors: `POLICY_VIOLATION` if it needs a spare series and has a second source, which could have the same one.
-    pub fn beside_sources(cluster_id: &str, sources: &BTreeSet<&str>) -> Result<IdBlocks, ApiError> {
+    /// Fails if it needs a spare series and has a second source, which could have the same one.
+    pub fn beside_sources(cluster_id: &str, sources: &BTreeSet<&str>) -> Result<IdBlocks, NoIdBlocks> {
         let hashed = IdBlocks::of_cluster(cluster_id);
         let Some(source) = sources.iter().find(|source| IdBlocks::of_cluster(source) == hashed) else {
             return Ok(hashed);
@@ -61,10 +64,7 @@ impl IdBlocks {
         let own = hash_of(cluster_id);
         let bit = (own ^ hash_of(source)).trailing_zeros();
         if sources.len() > 1 || bit == u64::BITS {
-            return Err(forbidden(format!(
-                "this cluster could give out the same schema ids as one of its sources; delete the mirror of cluster \
-                 {source}, or let only one mirror copy schemas"
-            )));
+            return Err(NoIdBlocks);
         }
         let value = u32::from(own & (1 << bit) != 0);
         Ok(IdBlocks::of_series(HASHED_SERIES + 2 * bit + value))

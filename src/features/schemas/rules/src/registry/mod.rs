@@ -25,7 +25,7 @@ mod writers;
 
 pub use backup::{Draft, RestoreWarnings};
 pub use candidate::check_size;
-pub use ids::IdBlocks;
+pub use ids::{IdBlocks, NoIdBlocks};
 pub use mirror::{MirrorDifferences, RegistryFormat, SourceRegistry, TopicOwners};
 pub use records::takes_ids;
 pub use register::MAX_VERSIONS;

@@ -1,7 +1,7 @@
 //! Registrations: finds the version that has a schema, or adds one.
 
 use super::candidate::{Candidate, check_size};
-use super::ids::IdBlocks;
+use super::ids::{IdBlocks, NoIdBlocks};
 use super::records::Key;
 use super::writers::has_keys;
 use super::{Change, Registry, Rights, VersionKey, check_subject, forbidden};
@@ -30,7 +30,7 @@ impl Registry {
     /// in `blocks` refuses only a schema that needs a new id.
     pub fn register_beside_source(
         &self,
-        blocks: Result<IdBlocks, ApiError>,
+        blocks: Result<IdBlocks, NoIdBlocks>,
         request: &v1::RegisterSchemaRequest,
         rights: &dyn Rights,
     ) -> Result<Change<v1::RegisterSchemaResponse>, ApiError> {
@@ -57,7 +57,7 @@ impl Registry {
 
     fn register_in(
         &self,
-        blocks: Option<Result<IdBlocks, ApiError>>,
+        blocks: Option<Result<IdBlocks, NoIdBlocks>>,
         request: &v1::RegisterSchemaRequest,
         rights: &dyn Rights,
     ) -> Result<Change<v1::RegisterSchemaResponse>, ApiError> {
@@ -157,7 +157,7 @@ impl Registry {
         request: &v1::RegisterSchemaRequest,
         mut candidate: Candidate,
         level: Compatibility,
-        blocks: Option<Result<IdBlocks, ApiError>>,
+        blocks: Option<Result<IdBlocks, NoIdBlocks>>,
         rights: &dyn Rights,
     ) -> Result<Change<v1::RegisterSchemaResponse>, ApiError> {
         let (subject, number) = (request.subject.as_str(), self.next_number(&request.subject)?);
@@ -202,13 +202,18 @@ impl Registry {
         warnings.extend(known.and_then(|id| self.inexact_match_warning(&candidate, id)));
         let id = match known {
             Some(id) => id,
-            None => self.new_id(blocks.transpose()?)?,
+            None => self.new_id(blocks)?,
         };
         let version = StoredSchemaVersion { id, is_deleted: false };
         self.write((subject.into(), number), version, stored, warnings)
     }
 
-    fn new_id(&self, blocks: Option<IdBlocks>) -> Result<i32, ApiError> {
+    fn new_id(&self, blocks: Option<Result<IdBlocks, NoIdBlocks>>) -> Result<i32, ApiError> {
+        let blocks = blocks.transpose().map_err(|NoIdBlocks| {
+            let why = "this cluster could give out the same schema ids as one of its sources; let only one mirror copy \
+                       schemas";
+            forbidden(why.to_owned())
+        })?;
         let highest = match planted(Bug::SchemaIdReturns) {
             true => self.schemas.get_max().map_or(0, |(id, _)| *id),
             false => self.id_before_new(blocks),

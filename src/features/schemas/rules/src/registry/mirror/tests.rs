@@ -211,10 +211,10 @@ fn a_cluster_never_has_the_blocks_of_its_source_also_if_their_hashes_meet() {
         ..Default::default()
     };
     let id = register_avro(&mut registry, "first", "a", &json!("int"), None);
-    let known = registry.register_beside_source(undecided.clone(), &request("b", r#""int""#), &AllRights);
+    let known = registry.register_beside_source(undecided, &request("b", r#""int""#), &AllRights);
     assert_eq!(known.unwrap().answer.version.unwrap().id, id);
     let new = registry.register_beside_source(undecided, &request("b", r#""long""#), &AllRights);
-    assert!(new.is_err_and(|error| error.message.contains(&alike[0])));
+    assert!(new.is_err_and(|error| error.message.contains("only one mirror")));
 }
 
 /// Registers an Avro schema as a cluster with a mirror does, and returns its id. It can reference a version of `money`.
