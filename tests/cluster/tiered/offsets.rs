@@ -96,11 +96,12 @@ fn lost_offsets_return_by_themselves_and_members_wait_for_the_store() {
     elect("t");
     assert_reads(&mut member, 60..100);
 
-    await_problem(&cluster, "the group young must begin again");
-    cluster.ok("group configure young --filter value=first");
     await_health(&cluster);
-    assert_eq!(cluster.json("group configure young")["filter"], "value=first");
-    assert_eq!(cluster.json("group describe young")["partitions"][0]["current_offset"], 0);
+    let filter = cluster.json("group configure young")["filter"].as_str().unwrap().to_owned();
+    cluster.command("consume t --group young").run().refused(&["was never saved", "value=later"]);
+    assert_ne!(cluster.cli(&["group", "configure", "other", "--filter", &filter]).run().code, 0);
+    cluster.ok("group configure young --no-filter");
+    assert_eq!(cluster.ok("consume t --group young -n 1").trim().parse(), Ok(0));
 }
 
 #[test]

@@ -4,6 +4,7 @@ use super::call::{CallId, Now, Output, Rules};
 use super::offsets::is_position;
 use super::topics::ImageTopics;
 use super::{Shard, wire};
+use thalweg_group_rules::UNCHOSEN_FILTER;
 use thalweg_proto::internal::v1::group_reply::Reply;
 use thalweg_proto::v1;
 use thalweg_types::group::GroupId;
@@ -43,6 +44,21 @@ impl Shard {
         let response =
             v1::ConfigureGroupResponse { filter: group.filter.clone(), offsets: offsets.collect() };
         self.respond(&id, call, Ok(Reply::ConfigureGroup(response)), out);
+    }
+
+    /// Checks that a client may join this group.
+    ///
+    /// Errors: `INVALID_REQUEST`.
+    pub(super) fn check_filter_for(&self, id: &GroupId, applies_filter: bool) -> Result<(), Refusal> {
+        if let Some(later) = self.group(id).filter.strip_prefix(UNCHOSEN_FILTER) {
+            let message = format!(
+                "the group {id} has lost its offsets and must begin again, but the filter with which it read its first \
+                 records was never saved; set the filter with which it should begin with `thalweg group configure`; \
+                 its later one was {later:?}"
+            );
+            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        }
+        if applies_filter { Ok(()) } else { self.check_unfiltered(id) }
     }
 
     /// Checks that a client that gets whole batches may read for this group.

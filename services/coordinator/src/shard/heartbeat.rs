@@ -40,8 +40,7 @@ impl Shard {
             Err(refusal) => return out.replies.push((call, Err(refusal))),
         };
         if beat.epoch == MemberEpoch::JOIN
-            && !applies_filter
-            && let Err(refusal) = self.check_unfiltered(&group)
+            && let Err(refusal) = self.check_filter_for(&group, applies_filter)
         {
             return self.respond(&group, call, Err(refusal), out);
         }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use thalweg_group_rules::classic::ClassicGroup;
 use thalweg_group_rules::records::GroupValue;
-use thalweg_group_rules::{Change, Committer, Group, TopicLookup};
+use thalweg_group_rules::{Change, Committer, Group, TopicLookup, UNCHOSEN_FILTER};
 use thalweg_metadata::{OffsetsWait, TopicImage};
 use thalweg_proto::internal::v1 as internal;
 use thalweg_proto::internal::v1::group_reply::Reply;
@@ -67,7 +67,7 @@ impl Shard {
             self.remove_members(&group, &members, topics, now, out);
         }
         if let Some(filter) = request.filter
-            && (self.takes_saved_filter(&group, &changes, topics)
+            && (self.takes_saved_filter(&group, &filter, &changes, topics)
                 || (has_only_filter && self.may_have_lost(&group, topics)))
         {
             self.restore_filter(&group, filter, topics, now, out);
@@ -82,12 +82,19 @@ impl Shard {
     }
 
     /// Whether a group gets its saved filter with these offsets. If it reads other topics, its present filter applies
-    /// to all of them, unless it has lost its filter with its offsets.
-    fn takes_saved_filter(&self, id: &GroupId, changes: &[Change], topics: &dyn ImageTopics) -> bool {
+    /// to all of them, unless it has lost its filter with its offsets, or the filter for these offsets is unknown.
+    fn takes_saved_filter(
+        &self,
+        id: &GroupId,
+        saved: &str,
+        changes: &[Change],
+        topics: &dyn ImageTopics,
+    ) -> bool {
         let Some(Change::Offset(name, ..)) = changes.first() else { return false };
         let group = self.group(id);
         if topics.image().topic(name.as_str()).is_some_and(|topic| !topic.awaits_restored_offsets()) {
-            return group.filter.is_empty();
+            let is_first_filter = group.offsets.is_empty() && !group.has_changed_filter;
+            return group.filter.is_empty() || (saved.starts_with(UNCHOSEN_FILTER) && !is_first_filter);
         }
         let is_in_use =
             |name: &TopicName| topics.topic(name).is_some() && !self.awaits_saved_state(name, topics);

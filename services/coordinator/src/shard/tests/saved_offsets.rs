@@ -1,6 +1,7 @@
 //! Tests of offsets that come back from the object store.
 
 use super::*;
+use thalweg_group_rules::UNCHOSEN_FILTER;
 use thalweg_metadata::command::{AlterTopicConfig, ElectLeaders};
 use thalweg_metadata::tier::TierChange;
 use thalweg_proto::internal::v1 as internal;
@@ -138,6 +139,44 @@ fn after_a_loss_saved_offsets_fill_only_the_gaps() {
     assert_eq!(rig.commit_outside("g", &[(0, 90), (1, 90)]), [None, Some(ErrorCode::UnstableOffsets)]);
     rig.restore_offsets(&[(0, 60), (1, 7)]);
     assert_eq!(rig.starts(&[0, 1]), Ok(vec![(0, 90), (1, 7)]));
+}
+
+#[test]
+fn a_group_whose_first_filter_is_lost_takes_no_member_until_it_gets_one() {
+    let configure = |rig: &mut Rig, filter: &str| {
+        let request = v1::ConfigureGroupRequest { group_id: "g".to_owned(), filter: Some(filter.to_owned()) };
+        rig.ask(ShardCall::ConfigureGroup(request)).unwrap();
+    };
+    let join = |rig: &mut Rig| {
+        let request = v1::HeartbeatRequest { applies_filter: true, ..Client::new("g", "a").request(0) };
+        let call = rig.call(ShardCall::Heartbeat { request, client: "h".into() });
+        rig.pass(100);
+        rig.take(call).unwrap().map(drop).map_err(|refusal| refusal.message.to_string())
+    };
+    for (has_offset, present_filter, must_choose) in
+        [(false, None, true), (false, Some("value=first"), false), (true, Some("value=later"), true)]
+    {
+        let mut rig = Rig::with_tiered_topic();
+        if has_offset {
+            rig.commit_outside("g", &[(0, 90)]);
+        }
+        if let Some(filter) = present_filter {
+            configure(&mut rig, filter);
+        }
+        rig.lose_disk(2);
+        let ShardCall::RestoreOffsets(mut request) = restore_call(&[(0, 0), (1, 0)], 0) else {
+            unreachable!()
+        };
+        request.filter = Some(format!("{UNCHOSEN_FILTER}value=later"));
+        rig.ask(ShardCall::RestoreOffsets(request.clone())).unwrap();
+        rig.fail_over(usize::MAX);
+        if must_choose {
+            assert!(join(&mut rig).unwrap_err().ends_with(r#"its later one was "value=later""#));
+            configure(&mut rig, "value=later");
+        }
+        rig.ask(ShardCall::RestoreOffsets(request)).unwrap();
+        assert_eq!(join(&mut rig), Ok(()));
+    }
 }
 
 #[test]

@@ -33,5 +33,5 @@ pub use offset_epoch::{OffsetEpoch, latest_record_epoch};
 pub use offsets::Committer;
 pub use pending::{PendingOffset, PendingOffsets};
 pub use records::{Change, GroupRecord};
-pub use state::{Attempt, CommittedOffset, Current, Group, GroupState, Member};
+pub use state::{Attempt, CommittedOffset, Current, Group, GroupState, Member, UNCHOSEN_FILTER};
 pub use transaction_end::{TRANSACTION_END, TransactionEnd, decode_transaction_end, encode_transaction_end};

@@ -12,6 +12,10 @@ use thalweg_types::group::ids::{InstanceId, MemberEpoch, MemberId};
 use thalweg_types::group::{Partitions, Subscription};
 use thalweg_types::{LeaderEpoch, Offset, PartitionId, Timestamp, TopicId, TopicIdPartition, TopicName};
 
+/// Stands before a group's last known filter if its earlier one is lost. Nobody can join the group until an operator sets
+/// a filter. No strict filter begins like this, and as a part of the filter it reaches backups and mirrors too.
+pub const UNCHOSEN_FILTER: &str = "(lost; the later filter was) ";
+
 /// A consumer group. Only [`replay`](super::records) changes it, so that the state in memory matches the log.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Group {

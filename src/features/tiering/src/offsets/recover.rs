@@ -1,18 +1,18 @@
 //! Brings back the offsets, filters and queues that `__consumer_offsets` has lost, and reports topics whose groups
 //! still wait.
 
-use super::{Choice, LiveOffsets, SourceTopic, TopicOffsets, import, is_permanent, plan};
+use super::{Choice, SourceTopic, TopicOffsets, import, is_permanent, plan};
 use crate::backup::{describe, load_description};
 use crate::saved_state::{StateImport, StateTarget};
 use crate::state::as_itself;
 use crate::watch::task_spec;
 use crate::{AT_ONCE, Tiering, api_error, count};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use thalweg_cluster_logs::local::partitions::{BrokerTier, Work};
 use thalweg_cluster_tasks::Demand;
+use thalweg_group_rules::UNCHOSEN_FILTER;
 use thalweg_metadata::tier::TierChange;
 use thalweg_metadata::{MetadataImage, TopicImage};
 use thalweg_object_store::offsets_plan::choose_states;
@@ -67,7 +67,7 @@ fn check_restores(image: &MetadataImage) -> Result<(), String> {
 }
 
 /// Recovers the offsets of all topics that lack some. A topic that fails holds back no other.
-async fn recover(tiering: &Tiering, tier: &BrokerTier, image: &Arc<MetadataImage>) -> Result<(), ApiError> {
+async fn recover(tiering: &Tiering, tier: &BrokerTier, image: &MetadataImage) -> Result<(), ApiError> {
     let lost_at = image.last_loss_of_offsets();
     let is_due = |topic: &&Arc<TopicImage>| topic.lacks_offsets_lost_at(lost_at) && !topic.awaits_offsets;
     let due = Vec::from_iter(image.topics().filter(is_due).cloned());
@@ -82,7 +82,7 @@ async fn recover(tiering: &Tiering, tier: &BrokerTier, image: &Arc<MetadataImage
 async fn recover_topics(
     tiering: &Tiering,
     tier: &BrokerTier,
-    image: &Arc<MetadataImage>,
+    image: &MetadataImage,
     topics: &[Arc<TopicImage>],
 ) -> Result<(), ApiError> {
     let mut result = Ok(());
@@ -101,14 +101,9 @@ async fn recover_topics(
     let sources = Vec::from_iter(stored.iter().map(StoredTopic::source));
     let planned = plan(tier, tier.owner(), &sources, Choice::default()).await.map_err(api_error)?;
     import_lost(tiering, tier, image, &stored).await?;
-    let mut lost = planned.topics;
-    for (StoredTopic { topic, .. }, offsets) in stored.iter().zip(&mut lost) {
-        offsets.groups.retain(|group, _| waits(image, topic, group));
-    }
-    let undecided = groups_without_filter(tiering, image, &lost).await?;
     let mut done = Vec::new();
-    for (StoredTopic { topic, .. }, offsets) in stored.iter().zip(lost) {
-        match commit_lost(tiering, topic, offsets, &undecided).await {
+    for (StoredTopic { topic, .. }, offsets) in stored.iter().zip(planned.topics) {
+        match commit_lost(tiering, image, topic, offsets).await {
             Ok(()) => done.push(topic.id),
             Err(error) => result = Err(error),
         }
@@ -187,35 +182,18 @@ impl ChosenReaders for LostReaders<'_> {
     }
 }
 
-/// The groups that wait until an operator chooses their filter. They begin again, and their saved filter could skip
-/// records that they have read with an earlier one.
-async fn groups_without_filter(
-    tiering: &Tiering,
-    image: &Arc<MetadataImage>,
-    lost: &[TopicOffsets],
-) -> Result<BTreeSet<String>, ApiError> {
-    let groups = lost.iter().flat_map(|offsets| &offsets.groups);
-    let lacking = groups.filter(|(_, planned)| planned.lacks_earlier_filter);
-    let mut ids = BTreeSet::from_iter(lacking.map(|(id, _)| id.clone()));
-    if ids.is_empty() {
-        return Ok(ids);
-    }
-    let mut present = LiveOffsets::export(tiering, image, |topic| !topic.internal).await;
-    if let Some((_, error)) = present.failed_shards.pop_first() {
-        return Err(error);
-    }
-    ids.retain(|id| present.filters.get(id).is_none_or(|filter| filter.text.is_empty()));
-    Ok(ids)
-}
-
-/// Commits the offsets of a topic's groups, except the `undecided` ones. If it has one of these, the topic goes on waiting.
+/// Commits the offsets of the groups whose shards have lost records.
 async fn commit_lost(
     tiering: &Tiering,
+    image: &MetadataImage,
     topic: &TopicImage,
     mut offsets: TopicOffsets,
-    undecided: &BTreeSet<String>,
 ) -> Result<(), ApiError> {
-    let waiting = Vec::from_iter(offsets.groups.extract_if(.., |id, _| undecided.contains(id)));
+    offsets.groups.retain(|group, _| waits(image, topic, group.as_str()));
+    for planned in offsets.groups.values_mut().filter(|planned| planned.lacks_earlier_filter) {
+        // The saved filter could skip records that the group has read with an earlier one.
+        planned.set_filter(&format!("{UNCHOSEN_FILTER}{}", planned.filter()));
+    }
     let topics = [as_itself(topic)];
     let failed = import(tiering, &topics[0], &offsets, Import::of(&topics, Mode::Apply)).await;
     if let Some(error) = failed.values().find(|error| !is_permanent(error)) {
@@ -227,20 +205,15 @@ async fn commit_lost(
         if let Some(later_filter) = &planned.later_filter {
             tracing::warn!(%group, %topic, later_filter, "a group goes back to offsets from before its last filter");
         }
+        if planned.lacks_earlier_filter {
+            tracing::warn!(%group, %topic, "a group begins again, and an operator must choose its filter");
+        }
         match failed.get(group) {
             Some(error) => tracing::error!(%group, %topic, %error, "a group cannot get its saved offsets"),
             None => tracing::warn!(%group, %topic, repeated, "a group has got saved offsets for lost ones"),
         }
     }
-    let Some((id, planned)) = waiting.first() else { return Ok(()) };
-    let message = format!(
-        "{}: the group {id} must begin again, and has read with a filter that was not saved, before it got `{}`; stop \
-         its consumers, and choose its filter with `thalweg group configure` (groups that need this: {})",
-        topic.name,
-        planned.filter(),
-        waiting.len()
-    );
-    Err(ApiError::new(ErrorCode::UnstableOffsets, message))
+    Ok(())
 }
 
 /// A topic of this cluster, as the object store has it.
