@@ -241,25 +241,34 @@ func (c *Client) cachedSchema(ctx context.Context, key schemaKey, load func(*sch
 }
 
 func (c *Client) loadEncoder(entry *schemaEntry, key schemaKey, schema *Schema) (err *Error) {
+	// The registry guards only the subjects that end in "-key".
+	needsFirst := key.hasKeys && !strings.HasSuffix(key.subject, "-key")
+	versionOf := c.registerSchema
+	if needsFirst && (schema != nil || key.message != nil) {
+		// Soft-deleted versions count, because they keep their numbers.
+		_, err = c.schemaVersion(&pb.GetSchemaVersionRequest{Subject: key.subject, IncludeDeleted: true})
+		if err == nil {
+			versionOf = c.finderForKey(key.subject)
+		} else if err.Code != "UNKNOWN_SUBJECT" {
+			return err
+		}
+	}
 	var version *pb.SchemaVersion
 	switch {
 	case key.message != nil:
-		version, err = c.registerFile(key.subject, key.message.ParentFile(), map[string]int32{})
+		version, err = fileVersion(key.subject, key.message.ParentFile(), versionOf, map[string]int32{})
 	case schema == nil:
 		version, err = c.schemaVersion(&pb.GetSchemaVersionRequest{Subject: key.subject})
 	case schema.Format == "avro" || schema.Format == "json":
-		version, err = c.registerSchema(key.subject, schema.message())
+		version, err = versionOf(key.subject, schema.message())
 	default:
 		err = &Error{Code: "INVALID_REQUEST", Message: `the format of a schema must be "avro" or "json"`}
 	}
 	if err != nil {
 		return err
 	}
-	// The registry guards only the subjects that end in "-key".
-	if key.hasKeys && version.Version > 1 && !strings.HasSuffix(key.subject, "-key") {
-		text := "subject %s has several versions, and each puts a key into another partition; encode with the schema of " +
-			"the topic's keys and the subject TOPIC-key, where that schema has the same id"
-		return &Error{Code: "INVALID_REQUEST", Message: fmt.Sprintf(text, key.subject)}
+	if needsFirst && version.Version > 1 {
+		return wouldMoveKeys(key.subject)
 	}
 	entry.id, entry.prefix = version.Id, binary.BigEndian.AppendUint32([]byte{0}, uint32(version.Id))
 	switch format := version.Schema.GetFormat(); {
@@ -279,6 +288,12 @@ func (c *Client) loadEncoder(entry *schemaEntry, key schemaKey, schema *Schema) 
 		return c.loadJSONEncoder(entry, key, version.Schema)
 	}
 	return nil
+}
+
+func wouldMoveKeys(subject string) *Error {
+	text := "the schema is not version 1 of subject %s, and each version puts a key into another partition; " +
+		"encode with the schema of the topic's keys and the subject TOPIC-key, where that schema has the same id"
+	return &Error{Code: "INVALID_REQUEST", Message: fmt.Sprintf(text, subject)}
 }
 
 // loadJSONEncoder uses the client's JSON codec, if there is one that can use the schema.
@@ -424,18 +439,39 @@ func (c *Client) schemaVersion(request *pb.GetSchemaVersionRequest) (*pb.SchemaV
 	return answer.Version, err
 }
 
+// versionFunc registers or finds a schema in a subject.
+type versionFunc func(subject string, schema *pb.Schema) (*pb.SchemaVersion, *Error)
+
 func (c *Client) registerSchema(subject string, schema *pb.Schema) (*pb.SchemaVersion, *Error) {
 	var answer pb.RegisterSchemaResponse
 	request := &pb.RegisterSchemaRequest{Subject: subject, Schema: schema}
 	err := c.call(c.ctx, c.timeout, pb.SchemaService_RegisterSchema_FullMethodName, request, &answer)
-	for _, warning := range answer.Warnings {
-		c.log.Warn("the registry warns of a schema", "subject", subject, "warning", warning)
-	}
+	c.logSchemaWarnings(subject, answer.Warnings)
 	return answer.Version, err
 }
 
-// registerFile registers the imports first, each with its path as the subject.
-func (c *Client) registerFile(subject string, file protoreflect.FileDescriptor, versions map[string]int32) (*pb.SchemaVersion, *Error) {
+// finderForKey finds a key's schema or one of its imports. It registers nothing, so a refusal changes nothing.
+func (c *Client) finderForKey(keySubject string) versionFunc {
+	return func(subject string, schema *pb.Schema) (*pb.SchemaVersion, *Error) {
+		var answer pb.FindSchemaResponse
+		request := &pb.FindSchemaRequest{Subject: subject, Schema: schema}
+		err := c.call(c.ctx, c.timeout, pb.SchemaService_FindSchema_FullMethodName, request, &answer)
+		if err != nil && (err.Code == "UNKNOWN_SUBJECT" || err.Code == "UNKNOWN_SCHEMA") {
+			return nil, wouldMoveKeys(keySubject)
+		}
+		c.logSchemaWarnings(subject, answer.Warnings)
+		return answer.Version, err
+	}
+}
+
+func (c *Client) logSchemaWarnings(subject string, warnings []string) {
+	for _, warning := range warnings {
+		c.log.Warn("the registry warns of a schema", "subject", subject, "warning", warning)
+	}
+}
+
+// fileVersion registers or finds the imports first, each with its path as the subject.
+func fileVersion(subject string, file protoreflect.FileDescriptor, versionOf versionFunc, versions map[string]int32) (*pb.SchemaVersion, *Error) {
 	descriptor, cause := proto.Marshal(protodesc.ToFileDescriptorProto(file))
 	if cause != nil {
 		return nil, unusableSchema(cause)
@@ -451,7 +487,7 @@ func (c *Client) registerFile(subject string, file protoreflect.FileDescriptor, 
 			return nil, unusableSchema(fmt.Errorf("the program has no generated code with the path %s", name))
 		}
 		if versions[name] == 0 {
-			version, err := c.registerFile(name, used, versions)
+			version, err := fileVersion(name, used, versionOf, versions)
 			if err != nil {
 				return nil, err
 			}
@@ -459,5 +495,5 @@ func (c *Client) registerFile(subject string, file protoreflect.FileDescriptor, 
 		}
 		schema.References = append(schema.References, &pb.SchemaReference{Name: name, Subject: name, Version: versions[name]})
 	}
-	return c.registerSchema(subject, schema)
+	return versionOf(subject, schema)
 }

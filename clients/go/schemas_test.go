@@ -77,9 +77,21 @@ func TestNullsStayAndMistakesHaveCodes(t *testing.T) {
 
 func TestANewVersionOfAnySubjectMovesNoKey(t *testing.T) {
 	client, subject := connect(t), rand.Text()
-	_, err := client.EncodeKey(t.Context(), subject, 1, &Schema{Format: "json", Text: `{"type":"integer"}`})
+	first, second := &Schema{Format: "json", Text: `{"type":"integer"}`}, &Schema{Format: "json", Text: `{"type":"number"}`}
+	_, err := client.EncodeKey(t.Context(), subject, 1, first)
 	must(t, err)
-	for _, schema := range []*Schema{{Format: "json", Text: `{"type":"number"}`}, nil} {
+	_, err = client.EncodeKey(t.Context(), subject, 1, second)
+	expectCode(t, err, "INVALID_REQUEST")
+	latest, failure := client.schemaVersion(&pb.GetSchemaVersionRequest{Subject: subject})
+	if must(t, failure.orNil()); latest.Version != 1 {
+		t.Fatal(latest)
+	}
+	// A value can add a version. A new client has no cached schema.
+	_, err = client.Encode(t.Context(), subject, 1, second)
+	must(t, err)
+	_, err = connect(t).EncodeKey(t.Context(), subject, 1, first)
+	must(t, err)
+	for _, schema := range []*Schema{second, nil} {
 		_, err = client.EncodeKey(t.Context(), subject, 1, schema)
 		expectCode(t, err, "INVALID_REQUEST")
 	}

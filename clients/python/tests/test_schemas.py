@@ -152,6 +152,13 @@ class Schemas(unittest.IsolatedAsyncioTestCase):
         subject = uuid.uuid4().hex
         first, second = (Schema("json", json.dumps({"type": kind})) for kind in ("integer", "number"))
         key = self.client.encode(subject, 1, first, key=True)
+        with self.assertRaisesRegex(thalweg.Error, "another partition"):
+            self.client.encode(subject, 1, second, key=True)
+        latest = self.client.stub(SchemaServiceStub).GetSchemaVersion(GetSchemaVersionRequest(subject=subject))
+        self.assertEqual(latest.version.version, 1)
+        # A value can add a version. The other client has no cached schema.
+        self.client.encode(subject, 1, second)
+        self.assertEqual(await self.aio.encode(subject, 1, first, key=True), key)
         for schema in second, None:
             with self.assertRaisesRegex(thalweg.Error, "another partition"):
                 self.client.encode(subject, 1, schema, key=True)

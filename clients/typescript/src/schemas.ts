@@ -57,6 +57,8 @@ export interface SchemaReference {
 }
 
 type Decoder = (data: Buffer, type?: DescMessage) => unknown;
+/** A function that registers or finds a schema in a subject. */
+type VersionOf = (subject: string, schema: MessageInitShape<typeof SchemaSchema>) => Promise<SchemaVersion>;
 
 /** Returns an error that skips the further attempts of a handler, as `PermanentError` does. */
 function invalidRecord(text: string, cause?: unknown): ThalwegError {
@@ -74,13 +76,11 @@ function refusing<Result>(id: number, convert: () => Result): Result {
   }
 }
 
-/** Refuses a version that would move keys. The registry guards only the subjects that end in `-key`. */
-function checkKeysStay(subject: string, version: number): void {
-  if (version <= 1 || subject.endsWith("-key")) return;
-  throw new ThalwegError(
+function wouldMoveKeys(subject: string): ThalwegError {
+  return new ThalwegError(
     "INVALID_REQUEST",
-    `subject ${subject} has several versions, and each puts a key into another partition; encode with the schema of ` +
-      "the topic's keys and the subject TOPIC-key, where that schema has the same id",
+    `the schema is not version 1 of subject ${subject}, and each version puts a key into another partition; ` +
+      "encode with the schema of the topic's keys and the subject TOPIC-key, where that schema has the same id",
   );
 }
 
@@ -153,11 +153,15 @@ export class Schemas {
     schema: Schema | DescMessage | undefined,
     isKey: boolean,
   ): Promise<(value: unknown) => Buffer> {
+    // The registry guards only the subjects that end in `-key`.
+    const needsFirst = isKey && !subject.endsWith("-key");
+    let versionOf: VersionOf = this.#register.bind(this);
+    if (needsFirst && schema && (await this.#hasVersions(subject))) versionOf = this.#finderForKey(subject);
     let version: SchemaVersion;
     let encode: Encode;
     let prefix = Buffer.alloc(5);
     if (schema && "typeName" in schema) {
-      version = await this.#registerFile(subject, schema.file, new Map());
+      version = await this.#fileVersion(subject, schema.file, versionOf, new Map());
       prefix = Buffer.concat([prefix, messageIndexes(schema.file.proto).get(schema.typeName)?.[0] as Buffer]);
       const asKey = isKey && protobufKeys(schema);
       encode = (value) => {
@@ -168,7 +172,7 @@ export class Schemas {
         return asKey ? asKey(message) : toBinary(schema, message);
       };
     } else {
-      version = await (schema ? this.#register(subject, asMessage(schema)) : this.#version({ subject }));
+      version = await (schema ? versionOf(subject, asMessage(schema)) : this.#version({ subject }));
       const stored = version.schema as Stored;
       if (stored.format === SchemaFormat.PROTOBUF) {
         throw new ThalwegError(
@@ -185,7 +189,7 @@ export class Schemas {
         [encode] = await avro(stored.text, used, isKey);
       }
     }
-    if (isKey) checkKeysStay(subject, version.version);
+    if (needsFirst && version.version > 1) throw wouldMoveKeys(subject);
     const { id } = version;
     prefix.writeInt32BE(id, 1);
     return (value) => refusing(id, () => Buffer.concat([prefix, encode(value)]));
@@ -228,20 +232,54 @@ export class Schemas {
 
   async #register(subject: string, schema: MessageInitShape<typeof SchemaSchema>): Promise<SchemaVersion> {
     const { version, warnings } = await this.#connection.call(SchemaService.method.registerSchema, { subject, schema });
-    for (const warning of warnings) this.#connection.log.warn(`schema of subject ${subject}: ${warning}`);
+    this.#logWarnings(subject, warnings);
     return version as SchemaVersion;
   }
 
-  /** Registers the imports first, each with its path as the subject. */
-  async #registerFile(subject: string, file: DescFile, versions: Map<string, number>): Promise<SchemaVersion> {
+  /** Soft-deleted versions count, because they keep their numbers. */
+  async #hasVersions(subject: string): Promise<boolean> {
+    try {
+      await this.#version({ subject, includeDeleted: true });
+      return true;
+    } catch (error) {
+      if ((error as ThalwegError).code === "UNKNOWN_SUBJECT") return false;
+      throw error;
+    }
+  }
+
+  /** Finds a key's schema or one of its imports. It registers nothing, so a refusal changes nothing. */
+  #finderForKey(keySubject: string): VersionOf {
+    return async (subject, schema) => {
+      try {
+        const { version, warnings } = await this.#connection.call(SchemaService.method.findSchema, { subject, schema });
+        this.#logWarnings(subject, warnings);
+        return version as SchemaVersion;
+      } catch (error) {
+        const { code } = error as ThalwegError;
+        throw code === "UNKNOWN_SUBJECT" || code === "UNKNOWN_SCHEMA" ? wouldMoveKeys(keySubject) : error;
+      }
+    };
+  }
+
+  #logWarnings(subject: string, warnings: string[]): void {
+    for (const warning of warnings) this.#connection.log.warn(`schema of subject ${subject}: ${warning}`);
+  }
+
+  /** Registers or finds the imports first, each with its path as the subject. */
+  async #fileVersion(
+    subject: string,
+    file: DescFile,
+    versionOf: VersionOf,
+    versions: Map<string, number>,
+  ): Promise<SchemaVersion> {
     const references: SchemaReference[] = [];
     for (const used of file.dependencies) {
       const { name } = used.proto;
       if (KNOWN_FILES.test(name)) continue;
-      if (!versions.has(name)) versions.set(name, (await this.#registerFile(name, used, versions)).version);
+      if (!versions.has(name)) versions.set(name, (await this.#fileVersion(name, used, versionOf, versions)).version);
       references.push({ name, subject: name, version: versions.get(name) });
     }
-    return this.#register(subject, { format: SchemaFormat.PROTOBUF, text: descriptorOf(file), references });
+    return versionOf(subject, { format: SchemaFormat.PROTOBUF, text: descriptorOf(file), references });
   }
 
   #references(schema: Stored): References {

@@ -224,10 +224,19 @@ test("a key has the bytes that the broker gives it", async () => {
   }
 });
 
-test("a new version of any subject moves no key", async () => {
+test("a new version of any subject moves no key", async (t) => {
   const subject = randomUUID();
-  await client.encodeKey(subject, 1, { format: "json", text: '{"type":"integer"}' });
-  for (const schema of [{ format: "json", text: '{"type":"number"}' }, undefined]) {
+  const [first, second] = ["integer", "number"].map((type) => ({ format: "json", text: JSON.stringify({ type }) }));
+  const key = await client.encodeKey(subject, 1, first);
+  await assert.rejects(client.encodeKey(subject, 1, second), /another partition/);
+  const latest = await client.stub(SchemaService).getSchemaVersion({ subject });
+  assert.equal(latest.version.version, 1);
+  // A value can add a version. A new client has no cached schema.
+  await client.encode(subject, 1, second);
+  const other = new Client();
+  t.after(() => other.close());
+  assert.deepEqual(await other.encodeKey(subject, 1, first), key);
+  for (const schema of [second, undefined]) {
     await assert.rejects(client.encodeKey(subject, 1, schema), /another partition/);
   }
 });

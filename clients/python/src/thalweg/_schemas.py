@@ -4,7 +4,7 @@ import base64
 import json
 import uuid
 from collections import OrderedDict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -62,6 +62,8 @@ Key = tuple[str, Schema | Descriptor | None, bool] | Reading
 Convert = Callable[..., Any]
 Step = tuple[Key, tuple[Any, ...]]
 """The key of a function that encodes or decodes, and its arguments."""
+VersionOf = Callable[[str, pb.Schema], pb.SchemaVersion]
+"""A function that registers or finds a schema in a subject."""
 
 
 def encoding(subject: str, value: object, schema: Schema | None, is_key: bool) -> Step | None:
@@ -89,14 +91,17 @@ def decoding(record: Record, kind: type[Message] | Schema | None, is_key: bool) 
     return Reading(writer, reader), (source[size:] + data if header else data[size:], message)
 
 
-def _check_keys_stay(subject: str, version: int) -> None:
-    """Refuses a version that would move keys. The registry guards only the subjects that end in `-key`."""
-    if version > 1 and not subject.endswith("-key"):
-        raise Error(
-            "INVALID_REQUEST",
-            f"subject {subject} has several versions, and each puts a key into another partition; encode with the "
-            "schema of the topic's keys and the subject TOPIC-key, where that schema has the same id",
-        )
+def _would_move_keys(subject: str) -> Error:
+    return Error(
+        "INVALID_REQUEST",
+        f"the schema is not version 1 of subject {subject}, and each version puts a key into another partition; "
+        "encode with the schema of the topic's keys and the subject TOPIC-key, where that schema has the same id",
+    )
+
+
+def _log_warnings(subject: str, warnings: Iterable[str]) -> None:
+    for warning in warnings:
+        log.warning("schema of subject %s: %s", subject, warning)
 
 
 def _as_message(schema: Schema) -> pb.Schema:
@@ -150,14 +155,19 @@ class Schemas:
         return convert
 
     def _encoder(self, subject: str, schema: Schema | Descriptor | None, is_key: bool) -> Convert:
+        # The registry guards only the subjects that end in `-key`.
+        needs_first = is_key and not subject.endswith("-key")
+        version_of: VersionOf = self._register
+        if needs_first and schema and self._has_versions(subject):
+            version_of = partial(self._find_for_key, subject)
         if schema is None:
             version = self._version(pb.GetSchemaVersionRequest(subject=subject))
         elif isinstance(schema, Schema):
-            version = self._register(subject, _as_message(schema))
+            version = version_of(subject, _as_message(schema))
         else:
-            version = self._register_file(subject, schema.file, {})
-        if is_key:
-            _check_keys_stay(subject, version.version)
+            version = self._file_version(subject, schema.file, version_of, {})
+        if needs_first and version.version > 1:
+            raise _would_move_keys(subject)
         prefix, stored = b"\0" + version.id.to_bytes(4, "big"), version.schema
         encode: _formats.Encode = lambda message: message.SerializeToString(deterministic=True)
         as_key: Callable[[bytes], bytes] = lambda payload: payload
@@ -215,18 +225,41 @@ class Schemas:
     def _register(self, subject: str, schema: pb.Schema) -> pb.SchemaVersion:
         request = pb.RegisterSchemaRequest(subject=subject, schema=schema)
         answer = self._connection.call("SchemaService/RegisterSchema", request, pb.RegisterSchemaResponse)
-        for warning in answer.warnings:
-            log.warning("schema of subject %s: %s", subject, warning)
+        _log_warnings(subject, answer.warnings)
         return answer.version
 
-    def _register_file(self, subject: str, file: FileDescriptor, versions: dict[str, int]) -> pb.SchemaVersion:
-        """Registers the imports first, each with its path as the subject."""
+    def _has_versions(self, subject: str) -> bool:
+        """Soft-deleted versions count, because they keep their numbers."""
+        try:
+            self._version(pb.GetSchemaVersionRequest(subject=subject, include_deleted=True))
+        except Error as error:
+            if error.code == "UNKNOWN_SUBJECT":
+                return False
+            raise
+        return True
+
+    def _find_for_key(self, key_subject: str, subject: str, schema: pb.Schema) -> pb.SchemaVersion:
+        """Finds a key's schema or one of its imports. It registers nothing, so a refusal changes nothing."""
+        request = pb.FindSchemaRequest(subject=subject, schema=schema)
+        try:
+            answer = self._connection.call("SchemaService/FindSchema", request, pb.FindSchemaResponse)
+        except Error as error:
+            if error.code in ("UNKNOWN_SUBJECT", "UNKNOWN_SCHEMA"):
+                raise _would_move_keys(key_subject) from None
+            raise
+        _log_warnings(subject, answer.warnings)
+        return answer.version
+
+    def _file_version(
+        self, subject: str, file: FileDescriptor, version_of: VersionOf, versions: dict[str, int]
+    ) -> pb.SchemaVersion:
+        """Registers or finds the imports first, each with its path as the subject."""
         imports = {one.name: one for one in file.dependencies if not one.name.startswith(_KNOWN_FILES)}
         for name, one in imports.items():
-            versions[name] = versions.get(name) or self._register_file(name, one, versions).version
+            versions[name] = versions.get(name) or self._file_version(name, one, version_of, versions).version
         used = [pb.SchemaReference(name=name, subject=name, version=versions[name]) for name in imports]
         text = base64.b64encode(file.serialized_pb).decode()
-        return self._register(subject, pb.Schema(format=pb.SCHEMA_FORMAT_PROTOBUF, text=text, references=used))
+        return version_of(subject, pb.Schema(format=pb.SCHEMA_FORMAT_PROTOBUF, text=text, references=used))
 
     def _references(self, schema: pb.Schema, seen: set[str], address: str = "") -> _formats.References:
         """A name in JSON Schema is relative to the schema that has the reference."""
