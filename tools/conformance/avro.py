@@ -217,7 +217,8 @@ def avro_reader_schema(trial: Trial) -> None:
         file = Path(folder) / "old.avsc"
         file.write_text(json.dumps(record("R", *(field(name, change.writer) for name, change in old.items()))))
         trial.cluster.run(f"schema register {topic}-value {file}")
-    trial.cluster.run(f"produce {topic} --encode --avro-base64", json.dumps({name: change.written for name, change in old.items()}))
+    written = {name: change.written for name, change in old.items()}
+    trial.cluster.run(f"produce {topic} --encode --avro-base64", json.dumps(written))
     # Each reader has one field, and skips all the others.
     lines = {
         name: {
