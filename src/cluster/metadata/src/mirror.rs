@@ -16,6 +16,7 @@ use std::fmt;
 use std::sync::Arc;
 use thalweg_types::access::{AccessRule, RoleMember};
 use thalweg_types::config::Overrides;
+use thalweg_types::partitioner::FORMER_COUNTS;
 use thalweg_types::successor::{MirrorEra, MovedState, REPLACED_BY, Successor};
 use thalweg_types::{LeaderEpoch, Offset, PartitionId, ProducerId, Timestamp, TopicId, TopicName};
 
@@ -65,6 +66,15 @@ pub const COPIED_SETTINGS: [&str; 28] = [
     "value.schema.validation",
     "value.subject.name.strategy",
 ];
+
+/// Puts the copy's own `former.partition.counts` into its wanted settings, if they have none or only its first numbers.
+/// Kafka does not record that a topic has grown, so the copy does. An empty value still clears the list.
+pub fn keep_former_counts(topic: &TopicImage, wanted: &mut Overrides) {
+    let Some(own) = topic.overrides.get(FORMER_COUNTS) else { return };
+    if wanted.get(FORMER_COUNTS).is_none_or(|counts| own.starts_with(&format!("{counts},"))) {
+        wanted.insert(FORMER_COUNTS.to_owned(), own.clone());
+    }
+}
 
 /// What the metadata knows about mirrors, apart from their topics.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -335,7 +345,7 @@ pub enum TopicChange {
         /// A random number that decides where the placement starts.
         seed: u64,
     },
-    /// Replaces the [`COPIED_SETTINGS`], but never removes `former.partition.counts`.
+    /// Replaces the [`COPIED_SETTINGS`], except as [`keep_former_counts`] says.
     Configure(Overrides),
     /// Sets [`TopicMirror::can_fence`], because the source was upgraded.
     SetCanFence,

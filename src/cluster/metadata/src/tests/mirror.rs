@@ -121,6 +121,14 @@ fn settings_that_were_read_before_a_copy_grew_leave_its_former_counts() {
     let settings = [("cleanup.policy".to_owned(), "compact".to_owned())];
     cluster.run(change(TopicChange::Configure(settings.into()))).unwrap();
     assert_eq!(cluster.image.topic("t").unwrap().config.former_partition_counts, [1]);
+
+    let first_offsets = vec![Offset(5), Offset(0), Offset(0)];
+    cluster.run(change(TopicChange::Extend { first_offsets, seed: 0 })).unwrap();
+    for (wanted, kept) in [("1", "1,2"), ("12,2", "12,2"), ("1", "1"), ("", "")] {
+        let settings = [("former.partition.counts".to_owned(), wanted.to_owned())];
+        cluster.run(change(TopicChange::Configure(settings.into()))).unwrap();
+        assert_eq!(cluster.image.topic("t").unwrap().overrides["former.partition.counts"], kept);
+    }
 }
 
 #[test]

@@ -11,11 +11,12 @@ use std::sync::Arc;
 use thalweg_kafka::source::{self as wire, Bound, Code, SourceTopic};
 use thalweg_metadata::TopicImage;
 use thalweg_metadata::command::{CreateTopic, PlacementSpec};
-use thalweg_metadata::mirror::{COPIED_SETTINGS, MirrorChange, Phase, TopicChange, TopicMirror};
+use thalweg_metadata::mirror::{
+    COPIED_SETTINGS, MirrorChange, Phase, TopicChange, TopicMirror, keep_former_counts,
+};
 use thalweg_types::config::{
     self, ConfigKey, OTHER_NAMES, Overrides, SchemaValidation, SubjectStrategy, TopicConfig,
 };
-use thalweg_types::partitioner::FORMER_COUNTS;
 use thalweg_types::successor::{REPLACED_BY, Successor};
 use thalweg_types::{ErrorCode, Offset, TopicId, TopicName};
 
@@ -260,17 +261,13 @@ pub async fn copy_settings(link: Link<'_>, view: &View) -> Findings {
                 topic.name, other.cluster
             )));
         }
-        let (wanted, refused) = settings.copied(link);
+        let (mut wanted, refused) = settings.copied(link);
+        keep_former_counts(topic, &mut wanted);
         findings
             .notes
             .extend(refused.into_iter().map(|why| format!("topic {} keeps a default: {why}", topic.name)));
         let mut changes = Vec::new();
-        let differs = |key: &str| match wanted.get(key) {
-            Some(value) => topic.overrides.get(key) != Some(value),
-            // The change never removes the former counts.
-            None => key != FORMER_COUNTS && topic.overrides.contains_key(key),
-        };
-        if COPIED_SETTINGS.into_iter().any(differs) {
+        if COPIED_SETTINGS.into_iter().any(|key| wanted.get(key) != topic.overrides.get(key)) {
             changes.push((topic.id, TopicChange::Configure(wanted)));
         }
         if settings.can_fence() && !super::promoted::can_fence(topic) {

@@ -6,12 +6,11 @@ use crate::command::{AlterTopicConfig, CreatePartitions, CreateTopic};
 use crate::image::{MetadataImage, PartitionImage, TopicImage};
 use crate::mirror::{
     COPIED_SETTINGS, MAX_LISTED_ABORTS, MAX_SET_ASIDE, MAX_SOURCE_EPOCH, MAX_WARNINGS, PROMOTION_EPOCH_STEP,
-    Phase, Promotion, TopicChange, TopicMirror,
+    Phase, Promotion, TopicChange, TopicMirror, keep_former_counts,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use thalweg_types::config::Overrides;
-use thalweg_types::partitioner::FORMER_COUNTS;
 use thalweg_types::successor::REPLACED_BY;
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionEpoch, PartitionId, Refusal, TopicId};
 
@@ -179,13 +178,12 @@ fn extend(
 }
 
 fn configure(image: &mut MetadataImage, topic: &TopicImage, settings: &Overrides) -> Result<(), Refusal> {
+    let mut set = settings.clone();
+    keep_former_counts(topic, &mut set);
     // A key that the feature level does not have cannot be removed.
-    let is_surplus = |key: &&str| topic.overrides.contains_key(*key) && !settings.contains_key(*key);
-    // Kafka does not record that a topic has grown, so the copy keeps the counts that it has recorded itself.
-    let unset = COPIED_SETTINGS.into_iter().filter(is_surplus).filter(|key| *key != FORMER_COUNTS);
-    let remove = unset.map(str::to_owned).collect();
-    topics::reconfigure(image, &AlterTopicConfig { name: topic.name.clone(), set: settings.clone(), remove })
-        .map(drop)
+    let is_surplus = |key: &&str| topic.overrides.contains_key(*key) && !set.contains_key(*key);
+    let remove = COPIED_SETTINGS.into_iter().filter(is_surplus).map(str::to_owned).collect();
+    topics::reconfigure(image, &AlterTopicConfig { name: topic.name.clone(), set, remove }).map(drop)
 }
 
 fn stop(
