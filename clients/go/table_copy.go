@@ -5,10 +5,14 @@ import (
 	"iter"
 	"log/slog"
 	"maps"
+	"slices"
 )
 
 // The bytes that a record and a header count in a table beside their data.
 const tableRecordBytes, tableHeaderBytes = 256, 128
+
+const tableFullRemedy = "raise MaxBytes. If the topic has grown, deleted keys count too: to drop them, write all keys again, " +
+	"trim the earlier records, and then remove the setting former.partition.counts"
 
 // Change is a change of one key of a [Table].
 type Change struct {
@@ -60,14 +64,20 @@ func (c *tableCopy) apply(records []Record, changes *[]Change) *Error {
 		}
 		key := string(record.Key)
 		previous := c.records[key]
-		known := c.note(key, record, previous)
-		if c.bytes > c.maxBytes {
-			text := fmt.Sprintf("the table of %s needs more than %d bytes; raise MaxBytes", c.topic, c.maxBytes)
-			return &Error{Code: "TABLE_FULL", Message: text}
+		c.bytes += tableSize(record)
+		latest := record
+		hasMoved := previous != nil && previous.Partition != record.Partition
+		if hasMoved || record.Value == nil || c.candidates[key].records != nil {
+			var err *Error
+			if latest, err = c.choose(key, record, c.note(key, record, previous)); err != nil {
+				return err
+			}
+		} else if previous != nil {
+			c.bytes -= tableSize(previous)
 		}
-		latest, err := c.choose(key, record, known)
-		if err != nil {
-			return err
+		if c.bytes > c.maxBytes {
+			text := fmt.Sprintf("the table of %s needs more than %d bytes; %s", c.topic, c.maxBytes, tableFullRemedy)
+			return &Error{Code: "TABLE_FULL", Message: text}
 		}
 		if latest == nil || latest == previous {
 			continue
@@ -91,7 +101,6 @@ func (c *tableCopy) note(key string, record, previous *Record) []*Record {
 		before = []*Record{previous}
 	}
 	known := []*Record{record}
-	c.bytes += tableSize(record)
 	for _, one := range before {
 		if one.Partition == record.Partition {
 			c.bytes -= tableSize(one)
@@ -129,16 +138,24 @@ func (c *tableCopy) warnOfMissingKey(record *Record) {
 	}
 }
 
-// dropBefore removes the records that the topic no longer has.
-func (c *tableCopy) dropBefore(starts map[int32]int64) (gone []Change) {
-	for key, record := range c.records {
-		if record.Offset < starts[record.Partition] {
-			delete(c.records, key)
-			if c.candidates[key].records == nil {
-				c.bytes -= tableSize(record)
-			}
-			gone = append(gone, Change{record.Key, nil, record})
+// dropBefore removes the records that the topic no longer has. A candidate with the same data takes the place of one.
+func (c *tableCopy) dropBefore(starts map[int32]int64) (changes []Change) {
+	for key, previous := range c.records {
+		if previous.Offset >= starts[previous.Partition] {
+			continue
 		}
+		if c.candidates[key].records == nil {
+			c.bytes -= tableSize(previous)
+		}
+		twins := slices.DeleteFunc(slices.Clone(c.candidates[key].records), func(one *Record) bool {
+			return one.Offset < starts[one.Partition] || !hasSameData(one, previous)
+		})
+		if len(twins) > 0 {
+			c.records[key] = slices.MaxFunc(twins, func(one, other *Record) int { return one.Timestamp.Compare(other.Timestamp) })
+		} else {
+			delete(c.records, key)
+		}
+		changes = append(changes, Change{previous.Key, c.records[key], previous})
 	}
 	for key, known := range c.candidates {
 		var kept []*Record
@@ -155,7 +172,7 @@ func (c *tableCopy) dropBefore(starts map[int32]int64) (gone []Change) {
 			c.candidates[key] = candidates{kept, known.round}
 		}
 	}
-	return gone
+	return changes
 }
 
 // beginRound notes that the ends of a new round were looked up after all records so far.

@@ -11,13 +11,12 @@ import (
 const (
 	doubtNoCounts = "the key is also in another partition; if the topic has grown, list its earlier numbers of partitions in its " +
 		"setting former.partition.counts"
-	doubtAgainstMoves = "the key's moves between partitions do not confirm its timestamp; write the key again, or set " +
-		"message.timestamp.type=LogAppendTime to let timestamps decide"
-	doubtNoWitness = "the key has moved back to a former partition, or a writer has another partitioner; set " +
-		"message.timestamp.type=LogAppendTime to let timestamps decide"
+	doubtAgainstMoves = "the key's moves between partitions do not confirm its timestamp; write the key again"
+	doubtNoWitness    = "the key has moved back to a former partition, or a writer has another partitioner; set " +
+		"message.timestamp.type=LogAppendTime to let timestamps decide, also those that writers gave the existing records"
 	doubtDeleted          = "the key belongs to another partition, whose first records are deleted; write the key again"
-	doubtDeletedNoWitness = "the key may have been in another partition, whose first records are deleted; remove the setting " +
-		"former.partition.counts once all records from before the last addition of partitions are deleted"
+	doubtDeletedNoWitness = "the key may have been in another partition, whose first records are deleted; write all keys again, " +
+		"each to one partition, trim the earlier records, and then remove the setting former.partition.counts"
 )
 
 // tableOrder decides between the records that a key has in different partitions, and remembers the keys for which it
@@ -54,17 +53,18 @@ func (o *tableOrder) latest(key string, records []*Record) *Record {
 	var partitions, rivals []int32
 	for _, one := range records {
 		partitions = append(partitions, one.Partition)
-		if !hasSameData(one, newest) {
+		isOlder := o.hasBrokerTimes && one.Timestamp.Before(newest.Timestamp)
+		if !isOlder && !hasSameData(one, newest) {
 			rivals = append(rivals, one.Partition)
 		}
 	}
 	switch {
 	case !o.hasGrown():
 		o.doubts[key] = doubt{newest, doubtNoCounts}
-	case o.hasBrokerTimes || follows(homes, newest.Partition, rivals):
+	case follows(homes, newest.Partition, rivals):
 		delete(o.doubts, key)
 		return newest
-	case follows(homes, homes[len(homes)-1], partitions):
+	case o.hasBrokerTimes || follows(homes, homes[len(homes)-1], partitions):
 		o.doubts[key] = doubt{newest, doubtAgainstMoves}
 	default:
 		o.doubts[key] = doubt{newest, doubtNoWitness}
@@ -74,16 +74,26 @@ func (o *tableOrder) latest(key string, records []*Record) *Record {
 
 // noteLoaded doubts the records whose successor in another partition may be deleted.
 func (o *tableOrder) noteLoaded(records map[string]*Record, starts map[int32]int64) {
-	if !o.hasGrown() {
+	var trimmed []int32
+	for partition, start := range starts {
+		if start > 0 {
+			trimmed = append(trimmed, partition)
+		}
+	}
+	if !o.hasGrown() || trimmed == nil {
 		return
 	}
 	for key, record := range records {
 		homes := o.homes(record.Key)
-		trimmed := slices.DeleteFunc(slices.Clone(homes), func(home int32) bool { return starts[home] == 0 })
-		if follows(homes, record.Partition, trimmed) {
+		// A writer with another partitioner may have used any partition.
+		rivals := trimmed
+		if slices.Contains(homes, record.Partition) {
+			rivals = slices.DeleteFunc(slices.Clone(homes), func(home int32) bool { return starts[home] == 0 })
+		}
+		if follows(homes, record.Partition, rivals) {
 			continue
 		}
-		if follows(homes, homes[len(homes)-1], append(trimmed, record.Partition)) {
+		if follows(homes, homes[len(homes)-1], append([]int32{record.Partition}, rivals...)) {
 			o.doubts[key] = doubt{record, doubtDeleted}
 		} else {
 			o.doubts[key] = doubt{record, doubtDeletedNoWitness}

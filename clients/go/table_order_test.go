@@ -13,7 +13,8 @@ type orderCase struct {
 	Name, Key, Error string
 	Value            *string
 	Counts           []int32
-	HasBrokerTimes   bool `json:"has_broker_times"`
+	HasBrokerTimes   bool    `json:"has_broker_times"`
+	LaterTrims       []int32 `json:"later_trims"`
 	Partitions       []struct {
 		Partition int32
 		Start     int64
@@ -40,6 +41,10 @@ func (c orderCase) load(t *testing.T) (*Record, *Error) {
 		}
 	}
 	order.noteLoaded(held.records, starts)
+	for _, partition := range c.LaterTrims {
+		starts[partition] = 100
+	}
+	held.dropBefore(starts)
 	return held.records[c.Key], order.check()
 }
 

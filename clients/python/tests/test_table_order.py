@@ -37,7 +37,9 @@ class TableOrder(unittest.TestCase):
                     for offset, one in enumerate(part["records"], part["start"]):
                         value = None if one["value"] is None else one["value"].encode()
                         copy.apply([Record("t", part["partition"], offset, one["timestamp"], key, value, ())], None)
-                copy.order.note_loaded(copy.records, {part["partition"]: part["start"] for part in parts})
+                starts = {part["partition"]: part["start"] for part in parts}
+                copy.order.note_loaded(copy.records, starts)
+                copy.drop_before(starts | dict.fromkeys(case.get("later_trims", []), 100))
                 if "error" in case:
                     self.assertIn(case["error"], str(outcome(copy, key)), case["name"])
                 else:
@@ -71,8 +73,20 @@ class TableOrder(unittest.TestCase):
             if not isinstance(found, UnknownOrder) or (fault == "none" and not has_moved_back):
                 self.assertEqual(found, values[-1], seed)
 
-            new.drop_before(dict.fromkeys(partitions, 5))
-            self.assertEqual((new.records, new._candidates, new._bytes), ({}, {}, 0), seed)
+            if not isinstance(found, UnknownOrder):
+                starts = {partition: chance.choice([0, chance.randint(1, 5)]) for partition in range(counts[-1])}
+                kept = [one for one in written if one.offset >= starts[one.partition]]
+                running.drop_before(starts)
+                shown = outcome(running, key)
+                self.assertIn(shown, [found] if written[-1] in kept else [found, None], seed)
+                later = Copy("t", 1 << 20, Order("t", bounds(counts)))
+                later.apply(kept, None)
+                later.order.note_loaded(later.records, starts)
+                if not isinstance(outcome(later, key), UnknownOrder):
+                    self.assertEqual(outcome(later, key), shown, seed)
+
+            running.drop_before(dict.fromkeys(partitions, 5))
+            self.assertEqual((running.records, running._candidates, running._bytes), ({}, {}, 0), seed)
 
     def test_a_running_table_notices_two_false_witnesses(self) -> None:
         copy = Copy("t", 1 << 20, Order("t", bounds([2, 3])))
@@ -81,6 +95,11 @@ class TableOrder(unittest.TestCase):
         copy.end_round()
         with self.assertRaisesRegex(Error, "older timestamp"):
             copy.apply([Record("t", 0, 0, 1, b"c", b"late", ())], None)
+
+    def test_deleted_keys_fill_the_table_of_a_grown_topic_and_the_error_says_so(self) -> None:
+        copy = Copy("t", 1000, Order("t", bounds([2, 4])))
+        with self.assertRaisesRegex(Error, "deleted keys count too"):
+            copy.apply([Record("t", 0, at, 1, b"%d" % at, None, ()) for at in range(4)], None)
 
     def test_a_table_loads_again_when_writers_choose_the_timestamps_again(self) -> None:
         self.assertRaises(Outdated, Progress("t", bounds([2, 3], True)).note_bounds, bounds([2, 3]))

@@ -11,6 +11,9 @@ import { type Entry, hasSameData, type Order } from "./table-order.js";
 const [RECORD_BYTES, HEADER_BYTES] = [256, 128];
 /** The most entries of a `Map`, with room for the deleted ones that it still counts. */
 const MAX_KEYS = 2 ** 23;
+const FULL_REMEDY =
+  "raise maxBytes. If the topic has grown, deleted keys count too: to drop them, write all keys again, trim the " +
+  "earlier records, and then remove the setting former.partition.counts";
 const NO_HEADERS: Header<string | null>[] = [];
 
 /** A change of one key of a table. */
@@ -98,9 +101,15 @@ export class Copy {
       }
       const entry = toEntry(record);
       const previous = this.entries.get(key);
-      const candidates = this.#note(key, entry, previous);
+      this.#bytes += size(key, entry);
+      let latest: Entry | undefined = entry;
+      const hasMoved = previous && previous.partition !== entry.partition;
+      if (hasMoved || entry.value === null || this.#candidates.has(key)) {
+        latest = this.#choose(key, entry, this.#note(key, entry, previous));
+      } else if (previous) {
+        this.#bytes -= size(key, previous);
+      }
       this.#checkLimits();
-      const latest = candidates.length === 1 ? entry : this.#choose(key, entry, candidates);
       if (!latest || latest === previous) continue;
       if (latest.value === null) this.entries.delete(key);
       else this.entries.set(key, latest);
@@ -111,7 +120,6 @@ export class Copy {
   /** Makes an entry the last one of its key in its partition. Returns the last ones of all partitions. */
   #note(key: string, entry: Entry, previous: Entry | undefined): Entry[] {
     const entries = [entry];
-    this.#bytes += size(key, entry);
     for (const one of this.#candidates.get(key)?.entries ?? (previous ? [previous] : [])) {
       if (one.partition === entry.partition) this.#bytes -= size(key, one);
       else entries.push(one);
@@ -123,6 +131,7 @@ export class Copy {
 
   /** Returns the latest candidate, if that is known. Refuses one that was written before the entry just read. */
   #choose(key: string, read: Entry, candidates: Entry[]): Entry | undefined {
+    if (candidates.length === 1) return read;
     const latest = this.order.latest(key, candidates);
     const isSettled = latest && latest.offset < (this.#settled.get(latest.partition) ?? 0);
     if (!isSettled || hasSameData(latest, read)) return latest;
@@ -133,7 +142,7 @@ export class Copy {
 
   #checkLimits(): void {
     if (this.#bytes > this.#maxBytes) {
-      const text = `the table of ${this.#topic} needs more than ${this.#maxBytes} bytes; raise maxBytes`;
+      const text = `the table of ${this.#topic} needs more than ${this.#maxBytes} bytes; ${FULL_REMEDY}`;
       throw new ThalwegError("TABLE_FULL", text);
     }
     if (Math.max(this.entries.size, this.#candidates.size) >= MAX_KEYS) {
@@ -148,22 +157,26 @@ export class Copy {
     this.#log.warn(`the table of ${this.#topic} ignores records without a key, such as ${example}`);
   }
 
-  /** Removes the records that the topic no longer has. */
+  /** Removes the records that the topic no longer has. A candidate with the same data takes the place of one. */
   dropBefore(starts: ReadonlyMap<number, number>): EntryChange[] {
     const isKept = (entry: Entry) => entry.offset >= (starts.get(entry.partition) ?? 0);
-    const gone: EntryChange[] = [];
-    for (const [key, entry] of this.entries) {
-      if (isKept(entry)) continue;
-      this.entries.delete(key);
-      if (!this.#candidates.has(key)) this.#bytes -= size(key, entry);
-      gone.push([key, undefined, entry]);
+    const changes: EntryChange[] = [];
+    for (const [key, previous] of this.entries) {
+      if (isKept(previous)) continue;
+      const known = this.#candidates.get(key);
+      if (!known) this.#bytes -= size(key, previous);
+      const twins = known?.entries.filter((one) => isKept(one) && hasSameData(one, previous));
+      const twin = twins?.sort((one, other) => one.timestampMs - other.timestampMs).at(-1);
+      if (twin) this.entries.set(key, twin);
+      else this.entries.delete(key);
+      changes.push([key, twin, previous]);
     }
     for (const [key, known] of this.#candidates) {
       for (const entry of known.entries) if (!isKept(entry)) this.#bytes -= size(key, entry);
       known.entries = known.entries.filter(isKept);
       if (known.entries.length === 0) this.#candidates.delete(key);
     }
-    return gone;
+    return changes;
   }
 
   /** Notes that the ends of a new round were looked up after all records so far. */

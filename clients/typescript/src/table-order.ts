@@ -8,16 +8,14 @@ import { type Bounds, type Offsets, Outdated } from "./table-progress.js";
 const NO_COUNTS =
   "the key is also in another partition; if the topic has grown, list its earlier numbers of partitions in its " +
   "setting former.partition.counts";
-const AGAINST_MOVES =
-  "the key's moves between partitions do not confirm its timestamp; write the key again, or set " +
-  "message.timestamp.type=LogAppendTime to let timestamps decide";
+const AGAINST_MOVES = "the key's moves between partitions do not confirm its timestamp; write the key again";
 const NO_WITNESS =
   "the key has moved back to a former partition, or a writer has another partitioner; set " +
-  "message.timestamp.type=LogAppendTime to let timestamps decide";
+  "message.timestamp.type=LogAppendTime to let timestamps decide, also those that writers gave the existing records";
 const DELETED = "the key belongs to another partition, whose first records are deleted; write the key again";
 const DELETED_NO_WITNESS =
-  "the key may have been in another partition, whose first records are deleted; remove the setting " +
-  "former.partition.counts once all records from before the last addition of partitions are deleted";
+  "the key may have been in another partition, whose first records are deleted; write all keys again, each to one " +
+  "partition, trim the earlier records, and then remove the setting former.partition.counts";
 
 /** A record whose bytes are Latin-1 text. A `Buffer` would keep its whole response in memory. */
 export interface Entry {
@@ -51,29 +49,32 @@ export class Order {
   latest(key: string, records: Entry[]): Entry | undefined {
     const homes = this.#homes(key);
     const newest = records.reduce((one, other) => (isNewer(homes, one, other) ? one : other));
-    const rivals = records.filter((one) => !hasSameData(one, newest)).map((one) => one.partition);
+    const isOlder = (one: Entry) => this.#hasBrokerTimes && one.timestampMs < newest.timestampMs;
+    const rivals = records.filter((one) => !isOlder(one) && !hasSameData(one, newest)).map((one) => one.partition);
     if (!this.hasGrown) {
       this.#doubts.set(key, { record: newest, cause: NO_COUNTS });
       return undefined;
     }
-    if (this.#hasBrokerTimes || follows(homes, newest.partition, rivals)) {
+    if (follows(homes, newest.partition, rivals)) {
       this.#doubts.delete(key);
       return newest;
     }
     const partitions = records.map((one) => one.partition);
-    const canRewrite = follows(homes, homes.at(-1), partitions);
+    const canRewrite = this.#hasBrokerTimes || follows(homes, homes.at(-1), partitions);
     this.#doubts.set(key, { record: newest, cause: canRewrite ? AGAINST_MOVES : NO_WITNESS });
     return undefined;
   }
 
   /** Doubts the records whose successor in another partition may be deleted. */
   noteLoaded(records: ReadonlyMap<string, Entry>, starts: Offsets): void {
-    if (!this.hasGrown || starts.values().every((start) => start === 0)) return;
+    const trimmed = [...starts.keys()].filter((partition) => starts.get(partition));
+    if (!this.hasGrown || trimmed.length === 0) return;
     for (const [key, record] of records) {
       const homes = this.#homes(key);
-      const trimmed = homes.filter((home) => starts.get(home));
-      if (follows(homes, record.partition, trimmed)) continue;
-      const canRewrite = follows(homes, homes.at(-1), [...trimmed, record.partition]);
+      // A writer with another partitioner may have used any partition.
+      const rivals = homes.includes(record.partition) ? homes.filter((home) => starts.get(home)) : trimmed;
+      if (follows(homes, record.partition, rivals)) continue;
+      const canRewrite = follows(homes, homes.at(-1), [...rivals, record.partition]);
       this.#doubts.set(key, { record, cause: canRewrite ? DELETED : DELETED_NO_WITNESS });
     }
   }

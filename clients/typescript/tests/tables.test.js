@@ -7,7 +7,7 @@ import { Copy } from "../dist/table-copy.js";
 import { Order } from "../dist/table-order.js";
 
 /** Reads the partitions in their order, and returns the key's value. */
-function load({ key, counts, has_broker_times, partitions }) {
+function load({ key, counts, has_broker_times, partitions, later_trims = [] }) {
   const copy = new Copy("t", 1 << 20, new Order("t", { counts, hasBrokerTimes: has_broker_times }), console);
   for (const { partition, start, records } of partitions) {
     for (const [at, { timestamp, value }] of records.entries()) {
@@ -16,6 +16,7 @@ function load({ key, counts, has_broker_times, partitions }) {
     }
   }
   copy.order.noteLoaded(copy.entries, new Map(partitions.map(({ partition, start }) => [partition, start])));
+  copy.dropBefore(new Map(later_trims.map((partition) => [partition, 100])));
   copy.order.check();
   return copy.entries.get(key)?.value ?? null;
 }

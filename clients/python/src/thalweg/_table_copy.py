@@ -10,6 +10,10 @@ from ._table_order import Order, has_same_data
 DEFAULT_MAX_BYTES = 256 << 20
 # The bytes that a record and a header count beside their data.
 _RECORD_BYTES, _HEADER_BYTES = 256, 128
+_FULL_REMEDY = (
+    "raise max_bytes. If the topic has grown, deleted keys count too: to drop them, write all keys again, trim the "
+    "earlier records, and then remove the setting former.partition.counts"
+)
 
 
 class Change(NamedTuple):
@@ -54,8 +58,16 @@ class Copy:
                 self._warn_of_missing_key(record)
                 continue
             previous = self.records.get(key)
-            candidates = self._note(key, record, previous)
-            latest = record if len(candidates) == 1 else self._choose(key, record, candidates)
+            self._bytes += _size(record)
+            has_moved = previous is not None and previous.partition != record.partition
+            latest: Record | None = record
+            if has_moved or record.value is None or key in self._candidates:
+                latest = self._choose(key, record, self._note(key, record, previous))
+            elif previous is not None:
+                self._bytes -= _size(previous)
+            if self._bytes > self._max_bytes:
+                text = f"the table of {self._topic} needs more than {self._max_bytes} bytes"
+                raise Error("TABLE_FULL", f"{text}; {_FULL_REMEDY}")
             if latest is None or latest is previous:
                 continue
             if latest.value is None:
@@ -69,21 +81,19 @@ class Copy:
         """Makes a record the last one of its key in its partition. Returns the last ones of all partitions."""
         before, _ = self._candidates.pop(key, ([previous] if previous else [], 0))
         candidates = [record]
-        self._bytes += _size(record)
         for one in before:
             if one.partition == record.partition:
                 self._bytes -= _size(one)
             else:
                 candidates.append(one)
-        if self._bytes > self._max_bytes:
-            text = f"the table of {self._topic} needs more than {self._max_bytes} bytes; raise max_bytes"
-            raise Error("TABLE_FULL", text)
         if len(candidates) > 1 or record.value is None:
             self._candidates[key] = candidates, self._round
         return candidates
 
     def _choose(self, key: bytes, read: Record, candidates: list[Record]) -> Record | None:
         """Returns the latest candidate, if that is known. Refuses one that was written before the record just read."""
+        if len(candidates) == 1:
+            return read
         latest = self.order.latest(key, candidates)
         if latest and latest.offset < self._settled.get(latest.partition, 0) and not has_same_data(latest, read):
             place = f"offset {read.offset} of {self._topic}-{read.partition}"
@@ -98,18 +108,25 @@ class Copy:
             log.warning(text, self._topic, record.offset, record.partition)
 
     def drop_before(self, starts: dict[int, int]) -> list[Change]:
-        """Removes the records that the topic no longer has."""
-        gone = [Change(key, None, one) for key, one in self.records.items() if one.offset < starts[one.partition]]
-        for change in gone:
-            record = self.records.pop(change.key)
-            if change.key not in self._candidates:
-                self._bytes -= _size(record)
+        """Removes the records that the topic no longer has. A candidate with the same data takes the place of one."""
+        changes = []
+        gone = {key: one for key, one in self.records.items() if one.offset < starts[one.partition]}
+        for key, previous in gone.items():
+            candidates, _ = self._candidates.get(key, ([], 0))
+            if not candidates:
+                self._bytes -= _size(previous)
+            twins = [one for one in candidates if one.offset >= starts[one.partition] and has_same_data(one, previous)]
+            if twins:
+                self.records[key] = max(twins, key=lambda one: one.timestamp_ms)
+            else:
+                del self.records[key]
+            changes.append(Change(key, self.records.get(key), previous))
         for key, (candidates, _) in list(self._candidates.items()):
             self._bytes -= sum(_size(one) for one in candidates if one.offset < starts[one.partition])
             candidates[:] = [one for one in candidates if one.offset >= starts[one.partition]]
             if not candidates:
                 del self._candidates[key]
-        return gone
+        return changes
 
     def begin_round(self, read: dict[int, int]) -> None:
         """Notes that the ends of a new round were looked up after all records so far."""

@@ -10,18 +10,15 @@ _NO_COUNTS = (
     "the key is also in another partition; if the topic has grown, list its earlier numbers of partitions in its "
     "setting former.partition.counts"
 )
-_AGAINST_MOVES = (
-    "the key's moves between partitions do not confirm its timestamp; write the key again, or set "
-    "message.timestamp.type=LogAppendTime to let timestamps decide"
-)
+_AGAINST_MOVES = "the key's moves between partitions do not confirm its timestamp; write the key again"
 _NO_WITNESS = (
     "the key has moved back to a former partition, or a writer has another partitioner; set "
-    "message.timestamp.type=LogAppendTime to let timestamps decide"
+    "message.timestamp.type=LogAppendTime to let timestamps decide, also those that writers gave the existing records"
 )
 _DELETED = "the key belongs to another partition, whose first records are deleted; write the key again"
 _DELETED_NO_WITNESS = (
-    "the key may have been in another partition, whose first records are deleted; remove the setting "
-    "former.partition.counts once all records from before the last addition of partitions are deleted"
+    "the key may have been in another partition, whose first records are deleted; write all keys again, each to one "
+    "partition, trim the earlier records, and then remove the setting former.partition.counts"
 )
 
 
@@ -45,28 +42,35 @@ class Order:
         homes = self._homes(key)
         arrivals = {home: at for at, home in enumerate(homes)}
         newest = max(records, key=lambda one: (one.timestamp_ms, arrivals.get(one.partition, -1), one.partition))
-        rivals = [one.partition for one in records if not has_same_data(one, newest)]
+        rivals = [one.partition for one in records if self._is_rival(one, newest)]
         if not self.has_grown:
             cause = _NO_COUNTS
-        elif self._has_broker_times or _follows(homes, newest.partition, rivals):
+        elif _follows(homes, newest.partition, rivals):
             self._doubts.pop(key, None)
             return newest
-        elif _follows(homes, homes[-1], [one.partition for one in records]):
+        elif self._has_broker_times or _follows(homes, homes[-1], [one.partition for one in records]):
             cause = _AGAINST_MOVES
         else:
             cause = _NO_WITNESS
         self._doubts[key] = newest, cause
         return None
 
+    def _is_rival(self, one: Record, newest: Record) -> bool:
+        """Returns whether the key's moves must prove that this record is older than the newest."""
+        is_older = self._has_broker_times and one.timestamp_ms < newest.timestamp_ms
+        return not is_older and not has_same_data(one, newest)
+
     def note_loaded(self, records: dict[bytes, Record], starts: dict[int, int]) -> None:
         """Doubts the records whose successor in another partition may be deleted."""
-        if not self.has_grown or not any(starts.values()):
+        trimmed = [partition for partition, start in starts.items() if start]
+        if not self.has_grown or not trimmed:
             return
         for key, record in records.items():
             homes = self._homes(key)
-            trimmed = [home for home in homes if starts.get(home)]
-            if not _follows(homes, record.partition, trimmed):
-                can_rewrite = _follows(homes, homes[-1], [*trimmed, record.partition])
+            # A writer with another partitioner may have used any partition.
+            rivals = [home for home in homes if starts.get(home)] if record.partition in homes else trimmed
+            if not _follows(homes, record.partition, rivals):
+                can_rewrite = _follows(homes, homes[-1], [*rivals, record.partition])
                 self._doubts[key] = record, _DELETED if can_rewrite else _DELETED_NO_WITNESS
 
     def check(self) -> None:

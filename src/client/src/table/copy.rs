@@ -86,13 +86,27 @@ impl TableCopy {
                 continue;
             }
             let (key, record) = detach(record);
-            let candidates = self.note(&key, &record, held.get(&key))?;
-            let Some(latest) = self.choose(&key, &record, &candidates)? else { continue };
-            if held.get(&key).is_some_and(|previous| Arc::ptr_eq(previous, &latest)) {
-                continue;
+            let previous = held.get(&key).cloned();
+            self.bytes += size(&record);
+            let has_moved = previous.as_ref().is_some_and(|one| one.partition != record.partition);
+            let latest = if has_moved || record.value.is_none() || self.candidates.contains_key(&key) {
+                let candidates = self.note(&key, &record, previous.as_ref());
+                self.choose(&key, &record, &candidates)?
+            } else {
+                self.bytes -= previous.as_deref().map_or(0, size);
+                Some(record)
+            };
+            if self.bytes > self.max_bytes {
+                return Err(TableError::Full { topic: self.topic.clone(), max_bytes: self.max_bytes });
             }
-            // A key shares its memory with its record's value, so the map must have the key of the latest record.
-            let previous = held.remove(&key);
+            let Some(latest) = latest else { continue };
+            if let Some(previous) = &previous {
+                if Arc::ptr_eq(previous, &latest) {
+                    continue;
+                }
+                // A key shares its memory with its record's value, so the map must have the key of the latest record.
+                held.remove(&key);
+            }
             let key = latest.key.clone().unwrap_or(key);
             let current = latest.value.is_some().then_some(latest);
             if let Some(current) = &current {
@@ -112,7 +126,7 @@ impl TableCopy {
         key: &Bytes,
         record: &Arc<ConsumerRecord>,
         previous: Option<&Arc<ConsumerRecord>>,
-    ) -> Result<Vec<Arc<ConsumerRecord>>, TableError> {
+    ) -> Vec<Arc<ConsumerRecord>> {
         let mut records = match self.candidates.remove(key) {
             Some(known) => known.records,
             None => Vec::from_iter(previous.cloned()),
@@ -121,14 +135,10 @@ impl TableCopy {
             self.bytes -= size(&replaced);
         }
         records.push(Arc::clone(record));
-        self.bytes += size(record);
-        if self.bytes > self.max_bytes {
-            return Err(TableError::Full { topic: self.topic.clone(), max_bytes: self.max_bytes });
-        }
         if records.len() > 1 || record.value.is_none() {
             self.candidates.insert(key.clone(), Candidates { records: records.clone(), round: self.round });
         }
-        Ok(records)
+        records
     }
 
     /// The latest candidate, if that is known. Refuses one that was written before the record just read.
@@ -148,15 +158,22 @@ impl TableCopy {
         Ok(Some(latest))
     }
 
-    /// Removes the records that the topic no longer has.
+    /// Removes the records that the topic no longer has. A candidate with the same data takes the place of one.
     pub(super) fn drop_before(&mut self, starts: &Offsets) -> Vec<TableChange> {
         let mut held = self.records.write();
-        let mut gone = Vec::new();
+        let mut changes = Vec::new();
         for (key, previous) in held.extract_if(|_, one| is_before(one, starts)) {
-            if !self.candidates.contains_key(&key) {
+            let record = if let Some(known) = self.candidates.get(&key) {
+                let kept = known.records.iter().filter(|one| !is_before(one, starts));
+                kept.filter(|one| has_same_data(one, &previous)).max_by_key(|one| one.timestamp).cloned()
+            } else {
                 self.bytes -= size(&previous);
-            }
-            gone.push(TableChange { key, record: None, previous: Some(previous) });
+                None
+            };
+            changes.push(TableChange { key, record, previous: Some(previous) });
+        }
+        for twin in changes.iter().filter_map(|change| change.record.as_ref()) {
+            held.insert(twin.key.clone().unwrap_or_default(), Arc::clone(twin));
         }
         self.candidates.retain(|_, known| {
             for deleted in known.records.extract_if(.., |one| is_before(one, starts)) {
@@ -164,7 +181,7 @@ impl TableCopy {
             }
             !known.records.is_empty()
         });
-        gone
+        changes
     }
 
     /// Notes that the ends of a new round are looked up after all records so far.

@@ -8,7 +8,11 @@ use thalweg_types::{ErrorCode, Offset, TopicName, TopicPartition};
 #[non_exhaustive]
 pub enum TableError {
     /// The records need more than [`max_bytes`](super::TableConfig::max_bytes).
-    #[error("the table of {topic} needs more than {max_bytes} bytes; raise max_bytes")]
+    #[error(
+        "the table of {topic} needs more than {max_bytes} bytes; raise max_bytes. If the topic has grown, deleted \
+         keys count too: to drop them, write all keys again, trim the earlier records, and then remove the setting \
+         former.partition.counts"
+    )]
     Full {
         /// The topic.
         topic: TopicName,

@@ -12,15 +12,15 @@ use thalweg_types::{Offset, PartitionId};
 
 const NO_COUNTS: &str = "the key is also in another partition; if the topic has grown, list its earlier numbers of \
     partitions in its setting former.partition.counts";
-const AGAINST_MOVES: &str = "the key's moves between partitions do not confirm its timestamp; write the key again, \
-    or set message.timestamp.type=LogAppendTime to let timestamps decide";
+const AGAINST_MOVES: &str =
+    "the key's moves between partitions do not confirm its timestamp; write the key again";
 const NO_WITNESS: &str = "the key has moved back to a former partition, or a writer has another partitioner; set \
-    message.timestamp.type=LogAppendTime to let timestamps decide";
+    message.timestamp.type=LogAppendTime to let timestamps decide, also those that writers gave the existing records";
 const DELETED: &str =
     "the key belongs to another partition, whose first records are deleted; write the key again";
 const DELETED_NO_WITNESS: &str = "the key may have been in another partition, whose first records are deleted; \
-    remove the setting former.partition.counts once all records from before the last addition of partitions are \
-    deleted";
+    write all keys again, each to one partition, trim the earlier records, and then remove the setting \
+    former.partition.counts";
 
 /// A record of an undecided key.
 struct Doubt {
@@ -54,13 +54,13 @@ impl Order {
         let arrival = |partition: PartitionId| homes.iter().rposition(|home| *home == partition);
         let newest =
             records.iter().max_by_key(|one| (one.timestamp, arrival(one.partition), one.partition))?;
-        let rivals = records.iter().filter(|one| !has_same_data(one, newest)).map(|one| one.partition);
+        let rivals = records.iter().filter(|one| self.is_rival(one, newest)).map(|one| one.partition);
         let cause = if !self.has_grown() {
             NO_COUNTS
-        } else if self.has_broker_times || follows(&homes, newest.partition, rivals) {
+        } else if follows(&homes, newest.partition, rivals) {
             self.doubts.remove(key);
             return Some(Arc::clone(newest));
-        } else if can_rewrite(&homes, records.iter().map(|one| one.partition)) {
+        } else if self.has_broker_times || can_rewrite(&homes, records.iter().map(|one| one.partition)) {
             AGAINST_MOVES
         } else {
             NO_WITNESS
@@ -69,17 +69,27 @@ impl Order {
         None
     }
 
+    /// Whether the key's moves must prove that this record is older than the newest.
+    fn is_rival(&self, one: &ConsumerRecord, newest: &ConsumerRecord) -> bool {
+        let is_older = self.has_broker_times && one.timestamp < newest.timestamp;
+        !is_older && !has_same_data(one, newest)
+    }
+
     /// Doubts the records whose successor in another partition may be deleted.
     pub(super) fn note_loaded(&mut self, records: &Records, starts: &Offsets) {
-        if !self.has_grown() || starts.values().all(|start| *start == Offset::ZERO) {
+        let is_trimmed =
+            |partition: &PartitionId| starts.get(partition).is_some_and(|start| *start > Offset::ZERO);
+        let trimmed = Vec::from_iter(starts.keys().copied().filter(is_trimmed));
+        if !self.has_grown() || trimmed.is_empty() {
             return;
         }
-        let is_trimmed = |home: &PartitionId| starts.get(home).is_some_and(|start| *start > Offset::ZERO);
         for (key, record) in records {
             let homes = self.homes(key);
-            let trimmed = homes.iter().copied().filter(is_trimmed);
-            if !follows(&homes, record.partition, trimmed.clone()) {
-                let partitions = trimmed.chain([record.partition]);
+            // A writer with another partitioner may have used any partition.
+            let used = if homes.contains(&record.partition) { &homes } else { &trimmed };
+            let rivals = used.iter().copied().filter(is_trimmed);
+            if !follows(&homes, record.partition, rivals.clone()) {
+                let partitions = rivals.chain([record.partition]);
                 let cause = if can_rewrite(&homes, partitions) { DELETED } else { DELETED_NO_WITNESS };
                 self.doubts.insert(key.clone(), Doubt { record: Arc::clone(record), cause });
             }

@@ -51,10 +51,14 @@ fn load(case: &Value, partitions: &[Value]) -> Result<Option<Bytes>, Outdated> {
             copy.apply(vec![record], None).unwrap();
         }
     }
-    let records = copy.records.read().clone();
-    copy.order.note_loaded(&records, &starts);
+    copy.order.note_loaded(&copy.records.read(), &starts);
+    for partition in case["later_trims"].as_array().into_iter().flatten() {
+        starts.insert(PartitionId(partition.as_i64().unwrap() as i32), Offset(100));
+    }
+    copy.drop_before(&starts);
     copy.order.check()?;
-    Ok(records.into_values().next().and_then(|record| record.value.clone()))
+    let records = copy.records.read();
+    Ok(records.values().next().and_then(|record| record.value.clone()))
 }
 
 #[test]
