@@ -46,25 +46,24 @@ impl Shard {
         self.respond(&id, call, Ok(Reply::ConfigureGroup(response)), out);
     }
 
-    /// Checks that a client may join this group.
+    /// Checks that the group's filter is known.
     ///
     /// Errors: `INVALID_REQUEST`.
-    pub(super) fn check_filter_for(&self, id: &GroupId, applies_filter: bool) -> Result<(), Refusal> {
-        if let Some(later) = self.group(id).filter.strip_prefix(UNCHOSEN_FILTER) {
-            let message = format!(
-                "the group {id} has lost its offsets and must begin again, but the filter with which it read its first \
-                 records was never saved; set the filter with which it should begin with `thalweg group configure`; \
-                 its later one was {later:?}"
-            );
-            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
-        }
-        if applies_filter { Ok(()) } else { self.check_unfiltered(id) }
+    pub(super) fn check_filter_chosen(&self, id: &GroupId) -> Result<(), Refusal> {
+        let Some(later) = self.group(id).filter.strip_prefix(UNCHOSEN_FILTER) else { return Ok(()) };
+        let message = format!(
+            "the group {id} has lost its offsets and must begin again, but the filter with which it read its first \
+             records was never saved; set the filter with which it should begin with `thalweg group configure`; its \
+             later one was {later:?}"
+        );
+        Err(Refusal::new(ErrorCode::InvalidRequest, message))
     }
 
     /// Checks that a client that gets whole batches may read for this group.
     ///
     /// Errors: `INVALID_REQUEST`.
     pub(super) fn check_unfiltered(&self, id: &GroupId) -> Result<(), Refusal> {
+        self.check_filter_chosen(id)?;
         if self.group(id).filter.is_empty() {
             return Ok(());
         }

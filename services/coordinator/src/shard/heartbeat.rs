@@ -39,8 +39,9 @@ impl Shard {
             Ok(parsed) => parsed,
             Err(refusal) => return out.replies.push((call, Err(refusal))),
         };
+        let check_filter = if applies_filter { Shard::check_filter_chosen } else { Shard::check_unfiltered };
         if beat.epoch == MemberEpoch::JOIN
-            && let Err(refusal) = self.check_filter_for(&group, applies_filter)
+            && let Err(refusal) = check_filter(self, &group)
         {
             return self.respond(&group, call, Err(refusal), out);
         }

@@ -93,8 +93,9 @@ impl Shard {
         let Some(Change::Offset(name, ..)) = changes.first() else { return false };
         let group = self.group(id);
         if topics.image().topic(name.as_str()).is_some_and(|topic| !topic.awaits_restored_offsets()) {
-            let is_first_filter = group.offsets.is_empty() && !group.has_changed_filter;
-            return group.filter.is_empty() || (saved.starts_with(UNCHOSEN_FILTER) && !is_first_filter);
+            let has_never_had_one = group.filter.is_empty() && !group.has_changed_filter;
+            let has_first_one = group.offsets.is_empty() && !group.has_changed_filter;
+            return has_never_had_one || (saved.starts_with(UNCHOSEN_FILTER) && !has_first_one);
         }
         let is_in_use =
             |name: &TopicName| topics.topic(name).is_some() && !self.awaits_saved_state(name, topics);

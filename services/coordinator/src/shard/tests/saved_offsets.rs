@@ -180,6 +180,25 @@ fn a_group_whose_first_filter_is_lost_takes_no_member_until_it_gets_one() {
 }
 
 #[test]
+fn offsets_that_return_later_do_not_bring_back_a_removed_filter() {
+    let mut rig = Rig::with_tiered_topic();
+    rig.lose_disk(2);
+    for (partition, filter) in [(0, format!("{UNCHOSEN_FILTER}value=later")), (1, "value=later".to_owned())] {
+        let ShardCall::RestoreOffsets(mut request) = restore_call(&[(partition, 0)], 0) else {
+            unreachable!()
+        };
+        request.filter = Some(filter);
+        rig.ask(ShardCall::RestoreOffsets(request)).unwrap();
+        if partition == 0 {
+            let request = v1::ConfigureGroupRequest { group_id: "g".to_owned(), filter: Some(String::new()) };
+            rig.ask(ShardCall::ConfigureGroup(request)).unwrap();
+        }
+    }
+    // Kafka's clients could not read a group with a filter.
+    assert_eq!(rig.starts(&[0, 1]), Ok(vec![(0, 0), (1, 0)]));
+}
+
+#[test]
 fn each_loss_needs_its_own_recovery() {
     let mut rig = Rig::with_tiered_topic();
     let first = rig.lose_disk(2);

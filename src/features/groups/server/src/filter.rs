@@ -23,8 +23,17 @@ pub async fn configure(
     caller: &Caller,
     request: v1::ConfigureGroupRequest,
 ) -> Result<(v1::ConfigureGroupResponse, Charge), ApiError> {
-    let group = Ids::OF_GRPC.group(&request.group_id, "group_id")?;
     Filter::strict(request.filter()).map_err(|error| ApiError::invalid("filter", error.to_string()))?;
+    store(groups, caller, request).await
+}
+
+/// Like [`configure`], for a saved filter, which need not be valid: see [`thalweg_group_rules::UNCHOSEN_FILTER`].
+pub async fn store(
+    groups: &Groups,
+    caller: &Caller,
+    request: v1::ConfigureGroupRequest,
+) -> Result<(v1::ConfigureGroupResponse, Charge), ApiError> {
+    let group = Ids::OF_GRPC.group(&request.group_id, "group_id")?;
     if groups.context.metadata.image().feature_level() < FILTER_LEVEL {
         let message = format!("filters of groups need feature level {FILTER_LEVEL}; finish the upgrade");
         return Err(ApiError::new(ErrorCode::IncompatibleFeatureLevel, message));

@@ -1,7 +1,7 @@
 //! Exports and imports the state of consumer groups: their offsets and their filters.
 
 use crate::mirrored::MirroredGroups;
-use crate::{Groups, call};
+use crate::{Groups, call, filter};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
@@ -223,7 +223,7 @@ async fn configure_if_new(groups: &Groups, saved: &SavedGroup) -> Result<(), Api
         Err(error) => return Err(error),
     };
     if is_new {
-        drop(groups.configure_group(&caller(), request(Some(saved.filter.clone()))).await?);
+        drop(filter::store(groups, &caller(), request(Some(saved.filter.clone()))).await?);
     }
     Ok(())
 }
