@@ -72,7 +72,8 @@ impl<'a> Builder<'a> {
         self.named.insert(full, id);
         self.is_in_reference = !self.own_names.contains(full);
         full.split('.').for_each(|part| self.check_name(part));
-        Some(Name { full: full.to_owned(), aliases: strings(&schema["aliases"]).unwrap_or_default() })
+        let aliases = strings(&schema["aliases"]).unwrap_or_default();
+        Some(Name { full: full.to_owned(), aliases, needs_namespace: false })
     }
 
     fn kind(&mut self, schema: &'a Value) -> Result<Kind, ApiError> {
@@ -110,7 +111,23 @@ impl<'a> Builder<'a> {
         if let Some(name) = repeated.map(str::to_owned) {
             self.note_broken_rule(format_args!("a union has two branches of the type {name}"));
         }
+        self.mark_namesakes(&ids);
         Ok(ids)
+    }
+
+    /// Marks the branches of a union that only their namespaces tell apart.
+    fn mark_namesakes(&mut self, branches: &[TypeId]) {
+        let mut by_short_name = HashMap::<String, HashSet<TypeId>>::new();
+        for id in branches {
+            if let Some(name) = &self.types[*id].name {
+                by_short_name.entry(name.short().to_owned()).or_default().insert(*id);
+            }
+        }
+        for id in by_short_name.into_values().filter(|ids| ids.len() > 1).flatten() {
+            if let Some(name) = &mut self.types.0[id.0].name {
+                name.needs_namespace = true;
+            }
+        }
     }
 
     fn enumeration(&mut self, schema: &Value) -> Result<Enum, ApiError> {

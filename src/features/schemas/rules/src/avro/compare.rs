@@ -16,8 +16,7 @@ pub(crate) fn compare(reader: &Types, writer: &Types, budget: &mut Budget) -> Re
     Comparison::new(reader, writer, budget).types(ROOT, ROOT)
 }
 
-/// The types whose values the reader can take for other values: records, enums with a default, and those with a
-/// [`misreading`].
+/// The types whose values the reader can take for other values: records, enums, and those with a [`misreading`].
 pub(super) fn matches(reader: &Types, writer: &Types, budget: &mut Budget) -> Result<Vec<Match>, ApiError> {
     let mut comparison = Comparison::new(reader, writer, budget);
     comparison.types(ROOT, ROOT)?;
@@ -73,9 +72,12 @@ impl<'a> Comparison<'a> {
             (Kind::Fixed(read), Kind::Fixed(written)) if read != written => {
                 Ok(Problems::of(format_args!("the reader's size is {read}, and the writer's {written}")))
             }
-            (Kind::Enum(read), Kind::Enum(written)) if read.default.is_none() => self.symbols(read, written),
-            (read, _) => {
-                if matches!(read, Kind::Enum(_)) || misreading(reader, writer).is_some() {
+            (Kind::Enum(read), Kind::Enum(written)) => {
+                self.add_match(reader_id, writer_id)?;
+                if read.default.is_some() { Ok(Problems::default()) } else { self.symbols(read, written) }
+            }
+            _ => {
+                if misreading(reader, writer).is_some() {
                     self.add_match(reader_id, writer_id)?;
                 }
                 Ok(Problems::default())
@@ -100,9 +102,13 @@ impl<'a> Comparison<'a> {
     fn any_branch(&mut self, branches: &[TypeId], writer_id: TypeId) -> Result<Problems, ApiError> {
         let types = self.reader;
         let writer: &'a Type = &self.writer[writer_id];
-        // A reader prefers the branch with the same name, so only that one can misread a value.
-        let same = branches.iter().position(|id| types[*id].branch_name() == writer.branch_name());
+        // A reader prefers the branch with the same name or with that alias, so only that one can misread a value.
+        let mut same = branches.iter().position(|id| types[*id].branch_name() == writer.branch_name());
         self.pairs.budget.spend(same.unwrap_or(branches.len()))?;
+        if same.is_none() {
+            self.pairs.budget.spend(branches.iter().map(|id| steps_of_comparison(&types[*id])).sum())?;
+            same = branches.iter().position(|id| types[*id].has_alias_for(writer));
+        }
         let mut first_problems = None;
         for branch in same.map(|position| &branches[position]).into_iter().chain(branches) {
             if self.is_same_type(&types[*branch], writer)? {

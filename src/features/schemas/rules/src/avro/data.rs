@@ -4,7 +4,7 @@ use super::binary::{Reader, write_bytes};
 use super::print::Definitions;
 use super::types::{Kind, ROOT, Types};
 use super::{BytesForm, build, digits, from_json, json_of, resolve, to_json};
-use crate::data::{Fault, JsonOutput, Steps, Times, zigzag};
+use crate::data::{Fault, JsonOutput, Part, Steps, Times, zigzag};
 use crate::parsed::Referenced;
 use std::io;
 use thalweg_proto::ApiError;
@@ -68,12 +68,13 @@ impl Codec {
     /// Appends the encoding of a JSON text.
     pub(crate) fn encode(
         &self,
+        part: Part,
         json: &str,
         bytes_form: BytesForm,
         steps: &mut Steps,
         out: &mut Vec<u8>,
     ) -> Result<(), Fault> {
-        let encoded = from_json::encode(&self.types, json, bytes_form, steps)?;
+        let encoded = from_json::encode(&self.types, part, json, bytes_form, steps)?;
         out.extend_from_slice(self.payload_of(&encoded)?);
         Ok(())
     }

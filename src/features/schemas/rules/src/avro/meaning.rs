@@ -9,6 +9,7 @@ use crate::compare::Budget;
 use crate::meaning::{Misreadings, ReaderIs};
 use crate::shortened;
 use num_bigint::BigInt;
+use std::collections::HashMap;
 use thalweg_proto::ApiError;
 
 /// The most digits of a number in an example.
@@ -38,9 +39,14 @@ pub(crate) fn misreadings(
                 found.add(format!("{older}#{symbol}"), path, why, budget)?;
             }
         }
-        if is_reader_older
-            && let (Kind::Record(read), Kind::Record(written)) = (&reader[*read].kind, &writer[*written].kind)
-        {
+        let (Kind::Record(read), Kind::Record(written)) = (&reader[*read].kind, &writer[*written].kind)
+        else {
+            continue;
+        };
+        for (source, why) in shared_sources(read, written, budget)? {
+            found.add(format!("{older}#{}#shared", source.name), &source.path_in(path), why, budget)?;
+        }
+        if is_reader_older {
             for field in &written.fields {
                 budget.spend(1 + field.aliases.len())?;
                 let [before] = sources(field, read)[..] else { continue };
@@ -60,6 +66,32 @@ pub(crate) fn misreadings(
         }
     }
     Ok(found)
+}
+
+/// The writer's fields that two fields of the reader stand for, each with a description.
+fn shared_sources<'w>(
+    reader: &Record,
+    writer: &'w Record,
+    budget: &mut Budget,
+) -> Result<Vec<(&'w Field, String)>, ApiError> {
+    let mut shared = Vec::new();
+    if reader.aliases.is_empty() {
+        return Ok(shared);
+    }
+    let mut read_as = HashMap::new();
+    for field in &reader.fields {
+        budget.spend(1 + field.aliases.len())?;
+        let [source] = sources(field, writer)[..] else { continue };
+        if let Some(other) = read_as.insert(&source.name, &field.name) {
+            let why = format!(
+                "two fields have this name or alias, so a value of {} is read as {other}, as {}, or not at all \
+                 (remove the alias)",
+                source.name, field.name
+            );
+            shared.push((source, why));
+        }
+    }
+    Ok(shared)
 }
 
 /// Finds an older reader's field that the writer has renamed. A reader applies only its own aliases.
@@ -88,6 +120,25 @@ fn lost_symbols<'a>(reader: &'a Enum, writer: &'a Enum) -> impl Iterator<Item = 
 
 /// The cause of a misreading, with an example. `None` if all values keep their meaning.
 pub(super) fn misreading(reader: &Type, writer: &Type) -> Option<String> {
+    of_namespaces(reader, writer).or_else(|| of_values(reader, writer))
+}
+
+/// Avro ignores namespaces when it matches types, even if a union has two that differ in nothing else.
+pub(super) fn of_namespaces(reader: &Type, writer: &Type) -> Option<String> {
+    let read = reader.name.as_ref()?;
+    let written = writer.name.as_ref()?;
+    let is_ambiguous = read.needs_namespace || written.needs_namespace;
+    (is_ambiguous && read.full != written.full && !reader.has_alias_for(writer)).then(|| {
+        format!(
+            "a union has several types named {}, so a {} is read as a {} (keep the type, or name it in an alias)",
+            written.short(),
+            written.full,
+            read.full
+        )
+    })
+}
+
+fn of_values(reader: &Type, writer: &Type) -> Option<String> {
     match (reader.logical, writer.logical) {
         (Some(Logical::Decimal(read)), Some(Logical::Decimal(written))) => of_decimals(read, written),
         (Some(Logical::Decimal(read)), _) => Some(format!(
@@ -101,15 +152,7 @@ pub(super) fn misreading(reader: &Type, writer: &Type) -> Option<String> {
         (Some(Logical::Time(read)), Some(Logical::Time(written))) if read != written => {
             Some(of_times(read, written))
         }
-        // A number of the same type can have been that time all along. An int is too small for that.
-        (Some(Logical::Time(read)), None)
-            if matches!((&reader.kind, &writer.kind), (Kind::Long, Kind::Int)) =>
-        {
-            let taken = read.text(1_800_000_000)?;
-            Some(format!(
-                "the writer has a plain int and the reader {read}, so 1800000000 is read as {taken}"
-            ))
-        }
+        (Some(Logical::Time(read)), None) => Some(of_plain_number(read, &writer.kind)),
         _ => of_promotion(&reader.kind, &writer.kind),
     }
 }
@@ -152,6 +195,13 @@ fn of_times(read: TimeType, written: TimeType) -> String {
     let [meant, taken] = [written, read]
         .map(|time| time.text(written.example()).unwrap_or_else(|| "a time that is out of range".to_owned()));
     format!("the writer has {written} and the reader {read}, so {meant} is read as {taken}")
+}
+
+fn of_plain_number(read: TimeType, written: &Kind) -> String {
+    // The first number is too large for a date, and for a time of day in milliseconds.
+    let example = |number| Some(format!("{number} is read as {}", read.text(number)?));
+    let example = [1_800_000_000_i64, 3_600].into_iter().find_map(example).unwrap_or_default();
+    format!("the writer has a plain {} and the reader {read}, so {example}", written.keyword())
 }
 
 fn of_promotion(read: &Kind, written: &Kind) -> Option<String> {

@@ -6,7 +6,7 @@
 use super::binary::{Reader, write_bytes, write_count};
 use super::compare::{describe, is_same_type, sources, steps_of_comparison};
 use super::from_json::encode_default;
-use super::meaning::misreading;
+use super::meaning::{misreading, of_namespaces};
 use super::types::{Enum, Field, Kind, ROOT, Record, Type, TypeId, Types};
 use crate::data::{Fault, Steps};
 
@@ -62,8 +62,10 @@ impl Resolver<'_> {
         self.check_size()
     }
 
-    /// The position of the branch that has the writer's type, or else of the first one that can read it.
+    /// The position of the branch that has the writer's type, or else its name as an alias, or else of the first one
+    /// that can read it.
     fn branch_for(&mut self, branches: &[TypeId], writer: &Type) -> Result<usize, Fault> {
+        let mut with_alias = None;
         let mut first = None;
         for (position, id) in branches.iter().enumerate() {
             let branch = &self.types[*id];
@@ -72,10 +74,15 @@ impl Resolver<'_> {
                 if branch.branch_name() == writer.branch_name() {
                     return Ok(position);
                 }
+                if branch.has_alias_for(writer) {
+                    with_alias.get_or_insert(position);
+                }
                 first.get_or_insert(position);
             }
         }
-        first.ok_or_else(|| Fault::new(format!("the reader's union lacks {}", describe(writer))))
+        with_alias
+            .or(first)
+            .ok_or_else(|| Fault::new(format!("the reader's union lacks {}", describe(writer))))
     }
 
     fn record(&mut self, reader: &Record, writer: &Record, input: &mut Reader<'_>) -> Result<(), Fault> {
@@ -182,11 +189,12 @@ fn check_types(reader: &Type, writer: &Type) -> Result<(), Fault> {
     {
         return Err(Fault::new(format!("the reader's size is {read}, and the writer's {written}")));
     }
-    // A promotion between plain types changes only some values.
-    if (reader.logical.is_some() || writer.logical.is_some())
-        && let Some(why) = misreading(reader, writer)
-    {
-        return Err(Fault::new(why));
-    }
-    Ok(())
+    let why = match (&reader.kind, &writer.kind) {
+        // A promotion between plain types changes only some values.
+        _ if reader.logical.is_none() && writer.logical.is_none() => of_namespaces(reader, writer),
+        // A reader may know that a plain number has been this time all along.
+        (Kind::Int, Kind::Int) | (Kind::Long, Kind::Long) if writer.logical.is_none() => None,
+        _ => misreading(reader, writer),
+    };
+    why.map_or(Ok(()), |why| Err(Fault::new(why)))
 }

@@ -2,7 +2,7 @@
 
 use super::{BytesForm, Codec};
 use crate::compare::Budget;
-use crate::data::{Steps, Times};
+use crate::data::{Part, Steps, Times};
 use crate::meaning::ReaderIs;
 use crate::parsed::{Forms, Referenced};
 
@@ -33,7 +33,7 @@ fn codec(schema: &str) -> Codec {
 
 fn encode_with(bytes_form: BytesForm, schema: &str, value: &str) -> Result<Vec<u8>, String> {
     let mut out = Vec::new();
-    let result = codec(schema).encode(&json(value), bytes_form, &mut Steps::default(), &mut out);
+    let result = codec(schema).encode(Part::Value, &json(value), bytes_form, &mut Steps::default(), &mut out);
     result.map(|()| out).map_err(|fault| fault.to_string())
 }
 
@@ -141,6 +141,10 @@ fn a_misreading_has_its_field_and_an_example() {
         (debezium("Timestamp"), debezium("MicroTimestamp"), "a local timestamp in milliseconds"),
         (logical("int", "date"), millis.clone(), "2026-01-31 is read as 1970-01-01T00:00:20.484Z"),
         ("'int'".to_owned(), millis.clone(), "1800000000 is read as 1970-01-21T20:00:00.000Z"),
+        ("'long'".to_owned(), millis.clone(), "1800000000 is read as 1970-01-21T20:00:00.000Z"),
+        ("'long'".to_owned(), debezium("MicroTimestamp"), "1800000000 is read as 1970-01-01T00:30:00"),
+        ("'int'".to_owned(), logical("int", "date"), "3600 is read as 1979-11-10"),
+        ("'int'".to_owned(), logical("int", "time-millis"), "3600 is read as 00:00:03.600"),
         ("'long'".to_owned(), "'double'".to_owned(), "9007199254740993 is read as 9007199254740992"),
         ("'int'".to_owned(), "'float','long'".to_owned(), "16777217 is read as 16777216"),
     ] {
@@ -148,9 +152,97 @@ fn a_misreading_has_its_field_and_an_example() {
         assert!(found.starts_with("a.b: ") && found.contains(example), "{found}");
     }
     assert_eq!(misread(&decimal(5, 2), &decimal(9, 2)), "");
-    assert_eq!(misread("'long'", &millis), "");
+    assert_eq!(misread(&millis, "'long'"), "");
     assert_eq!(misread("'long'", "['double','long']"), "");
     assert_eq!(misread("['int','float','string']", "['double','bytes']"), "");
+}
+
+#[test]
+fn namesakes_in_a_union_match_only_by_their_full_names() {
+    let resolve = |writer: &str, reader: &str, data: &[u8]| {
+        codec(reader).resolve(&codec(writer), data, &mut Steps::default()).map_err(|fault| fault.to_string())
+    };
+    // The data has the second branch.
+    for (rest, data) in [
+        ("'type':'record','fields':[]", &b"\x02"[..]),
+        ("'type':'enum','symbols':['A']", b"\x02\0"),
+        ("'type':'fixed','size':1", b"\x02x"),
+    ] {
+        let named = |name: &str, aliases: &str| format!("{{'name':'{name}','aliases':[{aliases}],{rest}}}");
+        let sale = named("sale.P", "");
+        let both = format!("[{sale},{}]", named("refund.P", ""));
+        for reader in [format!("[{sale},'string']"), sale.clone()] {
+            let example = "a refund.P is read as a sale.P";
+            assert!(misread(&both, &reader).contains(example), "{reader}");
+            assert!(resolve(&both, &reader, data).unwrap_err().contains(example), "{reader}");
+            assert_eq!(misread(&sale, &both), "");
+        }
+        assert_eq!(misread(&both, &named("sale.P", "'refund.P'")), "");
+        assert_eq!(misread(&sale, &named("shop.P", "")), "");
+        let moved = format!("[{sale},{}]", named("back.P", "'refund.P'"));
+        assert_eq!(misread(&both, &moved), "");
+        assert_eq!(resolve(&both, &moved, data).unwrap(), data);
+    }
+}
+
+#[test]
+fn two_fields_cannot_stand_for_the_same_one() {
+    let alias = "'int','aliases':['a']";
+    for first in [("a", "'int'"), ("c", alias)] {
+        let found = misread(&record("R", &[("a", "'int'")]), &record("R", &[first, ("b", alias)]));
+        assert!(found.starts_with("a: two fields have this name or alias"), "{found}");
+    }
+}
+
+#[test]
+fn json_with_two_readings_is_refused_unless_decoding_prints_it() {
+    let map = |values: &str| format!("{{'type':'map','values':{values}}}");
+    let texts = map("['null','string']");
+    let nullable = format!("['null',{texts}]");
+    let several = format!("['null','int',{texts}]");
+    assert_refused(&nullable, "{'map':{'string':'a'}}", "can name a branch");
+    assert_refused(&several, "{'null':null}", "can name a branch");
+    assert_refused(&format!("['null',{}]", map("'string'")), "{'null':null}", "expected string");
+    let node = record("N", &[("N", "['null','N'],'default':null")]);
+    assert_refused(&node, "{'N':{'N':{}}}", "can name a branch");
+    for (schema, value) in [
+        (&nullable, "{'null':null}"),
+        (&nullable, "{'map':'a'}"),
+        (&nullable, "{'string':'a'}"),
+        (&several, "{'map':{'null':null}}"),
+        (&node, "{'N':{'N':{'N':null}}}"),
+    ] {
+        assert_eq!(again(schema, value, Times::Plain), value);
+    }
+    assert_eq!(again(&nullable, "{'map':{'k':{'string':'a'}}}", Times::Plain), "{'k':'a'}");
+    assert_eq!(again("['null','int']", "{'null':null}", Times::Plain), "null");
+}
+
+#[test]
+fn a_number_in_a_key_names_its_branch_if_several_have_numbers() {
+    let key = |schema: &str, value: &str| {
+        let mut out = Vec::new();
+        let result = codec(schema).encode(
+            Part::Key,
+            &json(value),
+            BytesForm::Unknown,
+            &mut Steps::default(),
+            &mut out,
+        );
+        result.map(|()| out).map_err(|fault| fault.to_string())
+    };
+    for (of, value) in [
+        ("['double','long']".to_owned(), "12"),
+        ("['float','double']".to_owned(), "0.5"),
+        ("['null','int','long']".to_owned(), "-5000000000"),
+        (format!("['long',{}]", decimal(4, 2)), "12.0"),
+    ] {
+        let error = key(&record("K", &[("id", &of)]), &format!("{{'id':{value}}}")).unwrap_err();
+        assert!(error.starts_with("field id: ") && error.contains("name the branch"), "{error}");
+    }
+    assert_eq!(key("['double','long']", "{'long':12}").unwrap(), b"\x02\x18");
+    assert_eq!(key("['string','long']", "12").unwrap(), b"\x02\x18");
+    assert_eq!(key(&record("K", &[("id", "['long','double'],'default':12")]), "{}").unwrap(), b"\0\x18");
 }
 
 #[test]
@@ -311,7 +403,7 @@ fn floats_of_each_size_return_from_their_json() {
     for bits in (0..f32::INFINITY.to_bits()).step_by(100_003) {
         let shown = codec.decode(&bits.to_le_bytes(), Times::Plain, &mut Steps::default()).unwrap();
         let mut encoded = Vec::new();
-        codec.encode(&shown, BytesForm::Unknown, &mut Steps::default(), &mut encoded).unwrap();
+        codec.encode(Part::Value, &shown, BytesForm::Unknown, &mut Steps::default(), &mut encoded).unwrap();
         assert_eq!(encoded, bits.to_le_bytes(), "{shown}");
     }
 }

@@ -51,6 +51,8 @@ pub(super) enum Kind {
 pub(super) struct Name {
     pub(super) full: String,
     pub(super) aliases: Vec<String>,
+    /// Whether a union has this type, and one whose name differs only in its namespace.
+    pub(super) needs_namespace: bool,
 }
 
 /// What the bytes or the number of a type mean.
@@ -134,6 +136,19 @@ impl Index<TypeId> for Types {
 impl Type {
     pub(super) fn is_null(&self) -> bool {
         matches!(self.kind, Kind::Null)
+    }
+
+    /// Whether the JSON of the type can be a number.
+    pub(super) fn is_number(&self) -> bool {
+        self.logical.is_some() || matches!(self.kind, Kind::Int | Kind::Long | Kind::Float | Kind::Double)
+    }
+
+    /// Whether one of the type's aliases is the full name of another type.
+    pub(super) fn has_alias_for(&self, other: &Type) -> bool {
+        self.name
+            .as_ref()
+            .zip(other.name.as_ref())
+            .is_some_and(|(own, other)| own.aliases.contains(&other.full))
     }
 
     /// The name of the type in the JSON of a union.

@@ -113,7 +113,7 @@ impl Encoder<'_> {
             self.check_keys_stay(version)?;
             self.response.id = id;
             self.response.version = version;
-            (id, format!("version {version} of subject {:?}", self.request.subject))
+            (id, format!("version {version} of subject {:?}{}", self.request.subject, self.version_advice()))
         };
         self.registry.check_references_of(id, self.rights)?;
         let codec = self.codecs.prepare(self.registry, id, &mut self.turn)?;
@@ -156,6 +156,14 @@ impl Encoder<'_> {
         self.request.version.is_some_and(|version| version >= 0)
     }
 
+    /// What an error adds to the name of a schema that payloads get only because it is the latest.
+    fn version_advice(&self) -> &'static str {
+        if self.request.payloads.is_empty() || self.names_version() {
+            return "";
+        }
+        " (the latest; if the payload was written with another one, name that as `version`)"
+    }
+
     /// A payload does not tell its type, and can fit another one by chance.
     fn check_type_is_named(&self, codec: &Codec) -> Result<(), ApiError> {
         match codec {
@@ -163,9 +171,11 @@ impl Encoder<'_> {
                 "version",
                 "an Avro payload needs the version with which it was written; RegisterSchema and FindSchema return it",
             )),
-            Codec::Protobuf(file) if self.request.message.is_empty() && !file.has_one_message() => Err(
-                ApiError::invalid("message", "the schema has several messages; name that of the payloads"),
-            ),
+            Codec::Protobuf(file) if self.request.message.is_empty() && !file.has_one_message() => {
+                let advice = self.version_advice();
+                let why = format!("the schema{advice} has several messages; name that of the payloads");
+                Err(ApiError::invalid("message", why))
+            }
             _ => Ok(()),
         }
     }
@@ -284,7 +294,7 @@ impl Target {
         let text =
             str::from_utf8(json).map_err(|_| Fault::new("it is not UTF-8"))?.trim_start_matches('\u{feff}');
         match &*self.codec {
-            Codec::Avro(codec) => codec.encode(text, self.bytes_form, steps, &mut out)?,
+            Codec::Avro(codec) => codec.encode(self.part, text, self.bytes_form, steps, &mut out)?,
             Codec::Protobuf(codec) => codec.encode(self.message, self.part, text, steps, &mut out)?,
             Codec::Json(codec) => {
                 codec.check(text.as_bytes(), Formats::Ignored, steps)?;

@@ -3,6 +3,7 @@
 use super::formats::Format;
 use super::number::Decimal;
 use super::pattern::Pattern;
+use super::units::Unit;
 use super::value::Json;
 use crate::{MAX_NESTING, invalid, too_deep};
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,8 +60,8 @@ pub(crate) struct Types {
     pub(super) defaults: BTreeSet<Id>,
     /// The schemas that have a known `format`.
     pub(super) formats: BTreeMap<Id, Format>,
-    /// The schemas that have a [logical type](super::units).
-    pub(super) units: BTreeMap<Id, String>,
+    /// The schemas that have a unit.
+    pub(super) units: BTreeMap<Id, Unit>,
     /// The memory that the patterns need.
     pub(super) pattern_bytes: usize,
 }

@@ -1,6 +1,7 @@
 //! Whether a reader can read a writer's messages. Fields are matched by their numbers, and messages by their names.
 
 use super::Linked;
+use super::field::Field;
 use super::names::declared;
 use super::print::{label, type_name};
 use crate::compare::{Budget, Pairs, Problems};
@@ -111,7 +112,7 @@ pub(super) fn fields_set_together(
 }
 
 /// Whether the types of two fields are versions of one message, with the same encoding.
-pub(super) fn is_same_message(reader: &FieldDescriptor, writer: &FieldDescriptor) -> bool {
+pub(super) fn is_same_message(reader: &Field, writer: &Field) -> bool {
     let (Kind::Message(read), Kind::Message(written)) = (reader.kind(), writer.kind()) else { return false };
     let is_same = name_in_package(&read) == name_in_package(&written) || (reader.is_map() && writer.is_map());
     is_same && reader.is_group() == writer.is_group()
@@ -129,7 +130,7 @@ fn fields(
     let is_same = match (&read, &written) {
         (Kind::Message(read), Kind::Message(written)) => {
             let is_own = |message: &MessageDescriptor| message.parent_file().name() == super::OWN_NAME;
-            match is_same_message(reader, writer) {
+            match is_same_message(&Field::Own(reader.clone()), &Field::Own(writer.clone())) {
                 // The messages of the file itself are compared under their own names.
                 true if is_own(read) && is_own(written) && !writer.is_map() => return Ok(Problems::default()),
                 true => return messages(read, written, pairs),

@@ -3,6 +3,7 @@
 mod compare;
 mod data;
 mod declarations;
+mod field;
 mod known_files;
 mod limits;
 mod link;

@@ -129,6 +129,7 @@ impl Registry {
             if level == Compatibility::None {
                 let found = found.unwrap_or_default();
                 warnings.extend(found.problems);
+                warnings.extend(found.warnings);
             } else {
                 let found = found?;
                 problems = found.problems;
@@ -156,6 +157,9 @@ impl Registry {
         let mut found = v1::CheckSchemaResponse::default();
         if new.can_misread() {
             found = self.check_meaning(new, if follows_latest { &live } else { compared }, level, rights)?;
+            if follows_latest && found.problems.is_empty() {
+                found.warnings.extend(self.misreadings_of_deleted(subject, new, rights));
+            }
         }
         let is_new = || {
             self.find(subject, candidate, false, |_| has_keys(subject)).is_none()

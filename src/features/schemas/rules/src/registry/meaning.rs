@@ -58,6 +58,24 @@ impl Registry {
         Ok(found)
     }
 
+    /// The warnings for a new schema that would be refused if the subject's soft-deleted versions still counted.
+    pub(super) fn misreadings_of_deleted(
+        &self,
+        subject: &str,
+        new: &Parsed,
+        rights: &dyn Rights,
+    ) -> Vec<String> {
+        let recent = || self.versions_of(subject, true).rev().take(MAX_CHECKED_VERSIONS);
+        if !recent().any(|(_, version)| version.is_deleted) {
+            return Vec::new();
+        }
+        let versions = Vec::from_iter(recent().map(|(key, version)| (key.1, version.id)));
+        let found = self.check_meaning(new, &versions, Compatibility::Backward, rights).unwrap_or_default();
+        Vec::from_iter(
+            found.problems.iter().map(|why| format!("soft-deleted versions may still have records: {why}")),
+        )
+    }
+
     /// Parses an imported schema [as its writers have it](Parsed::as_sent), unless the new one has the stored form too.
     fn parse_as_sent(
         &self,

@@ -6,7 +6,7 @@ use super::binary::{write_bytes, write_count};
 use super::decimal::Decimal;
 use super::simple::{self, JsonOrigin};
 use super::types::{Field, Kind, Logical, ROOT, Record, Type, TypeId, Types};
-use crate::data::{Fault, MAX_DEPTH, MAX_JSON_BYTES, Members, Steps, members};
+use crate::data::{Fault, MAX_DEPTH, MAX_JSON_BYTES, Members, Part, Steps, members};
 use crate::shortened;
 use serde_json::value::RawValue;
 
@@ -30,7 +30,7 @@ pub(crate) enum BytesForm {
 
 /// The encoding of a field's default.
 pub(super) fn encode_default(types: &Types, field: &Field, steps: &mut Steps) -> Result<Vec<u8>, Fault> {
-    let mut writer = Writer::new(types, BytesForm::Unknown, steps);
+    let mut writer = Writer::new(types, Part::Value, BytesForm::Unknown, steps);
     writer.default(field, 0)?;
     Ok(writer.out)
 }
@@ -38,11 +38,12 @@ pub(super) fn encode_default(types: &Types, field: &Field, steps: &mut Steps) ->
 /// If the schema is a string, the text needs no quotes.
 pub(super) fn encode(
     types: &Types,
+    part: Part,
     text: &str,
     bytes_form: BytesForm,
     steps: &mut Steps,
 ) -> Result<Vec<u8>, Fault> {
-    let mut writer = Writer::new(types, bytes_form, steps);
+    let mut writer = Writer::new(types, part, bytes_form, steps);
     let json = serde_json::from_str::<&RawValue>(text).map(RawValue::get);
     let is_quoted = json.as_ref().is_ok_and(|json| json.starts_with('"'));
     if matches!(types[ROOT].kind, Kind::String) && !is_quoted {
@@ -56,24 +57,29 @@ pub(super) fn encode(
 struct Writer<'a> {
     types: &'a Types,
     steps: &'a mut Steps,
+    part: Part,
     source: JsonOrigin,
     bytes_form: BytesForm,
     /// How many of the writer's values have fitted their types. It tells how far a branch of a union has come.
     fitted: usize,
     /// Whether a part is ambiguous or over a limit. That is no reason for a union around it to choose another branch.
     is_refused: bool,
+    /// Whether a union or a record so far has had another form than decoding prints.
+    has_other_form: bool,
     out: Vec<u8>,
 }
 
 impl<'a> Writer<'a> {
-    fn new(types: &'a Types, bytes_form: BytesForm, steps: &'a mut Steps) -> Self {
+    fn new(types: &'a Types, part: Part, bytes_form: BytesForm, steps: &'a mut Steps) -> Self {
         Writer {
             types,
             steps,
+            part,
             source: JsonOrigin::Writer,
             bytes_form,
             fitted: 0,
             is_refused: false,
+            has_other_form: false,
             out: Vec::new(),
         }
     }
@@ -145,6 +151,7 @@ impl<'a> Writer<'a> {
 
     fn default(&mut self, field: &Field, depth: usize) -> Result<(), Fault> {
         let json = field.default.as_ref().ok_or_else(|| Fault::new("it is missing, and has no default"))?;
+        self.has_other_form = true;
         let outer = std::mem::replace(&mut self.source, JsonOrigin::Default);
         let written = self.value(field.type_id, json, depth);
         self.source = outer;

@@ -1,12 +1,14 @@
 //! Chooses the branch of a union. A value names its branch, as in `{"int": 7}`, or is plain.
 //!
-//! The form that decoding prints is tried first, so a decoded value always returns to its branch.
+//! The form that decoding prints is tried first, so a decoded value always returns to its branch. Other JSON is
+//! refused if it fits in both ways.
 
 use super::{Writer, expected, unexpected};
 use crate::avro::binary::write_count;
 use crate::avro::simple::{JsonOrigin, rounding};
 use crate::avro::types::{Kind, Type, TypeId};
-use crate::data::{Fault, Members, members};
+use crate::data::{Fault, Members, Part, members};
+use crate::shortened;
 
 /// The position of a branch in its union, and its type.
 type Branch = (usize, TypeId);
@@ -31,20 +33,87 @@ struct NearMiss {
 impl Writer<'_> {
     pub(super) fn union(&mut self, branches: &[TypeId], json: &str, depth: usize) -> Result<(), Fault> {
         self.steps.spend(branches.len() / 8)?;
+        self.check_number_in_key(branches, json)?;
         let all = Vec::from_iter(branches.iter().copied().enumerate());
         let given = if json.starts_with('{') { members(json)? } else { Members::new() };
+        let types = self.types;
+        let names_branch = types.names_branch(branches);
         let Some((named, inner)) = self.named_branch(&all, &given)? else {
+            self.has_other_form |= names_branch && json != "null";
             return self.plain(&all, json, &given, depth);
         };
-        if self.source == JsonOrigin::Writer && self.types.names_branch(branches) {
-            return self.branch(named, inner, depth);
-        }
-        let as_plain = match self.plain(&all, json, &given, depth) {
-            Err(fault) if !self.has_ended() => fault,
-            result => return result,
+        let write = |writer: &mut Self, as_named: bool| {
+            if as_named {
+                writer.branch(named, inner, depth)
+            } else {
+                writer.plain(&all, json, &given, depth)
+            }
         };
-        let is_also_field = known_fields(&self.types[named.1], &given) > 0;
-        self.branch(named, inner, depth).map_err(|as_named| if is_also_field { as_plain } else { as_named })
+        let names_null = types[named.1].is_null();
+        let prints_name = self.source == JsonOrigin::Writer && names_branch && !names_null;
+        let start = self.out.len();
+        let had_other_form = std::mem::replace(&mut self.has_other_form, names_branch && !prints_name);
+        let written = write(self, prints_name);
+        let is_as_printed = written.is_ok() && !self.has_other_form;
+        self.has_other_form = had_other_form || !is_as_printed;
+
+        let is_also_field = |id: &TypeId| known_fields(&types[*id], &given) > 0;
+        let takes_member = |id: &TypeId| matches!(types[*id].kind, Kind::Map(_)) || is_also_field(id);
+        match written {
+            Ok(()) if is_as_printed || self.source == JsonOrigin::Default => Ok(()),
+            Ok(()) => self.check_other_reading(start, &types[named.1], |writer| write(writer, !prints_name)),
+            Err(fault) if prints_name || self.has_ended() => Err(fault),
+            // Neither decoding nor Avro's own JSON names null, so the object was meant for the other branch.
+            Err(fault) if names_null && branches.iter().any(takes_member) => Err(fault),
+            Err(as_plain) => write(self, true)
+                .map_err(|as_named| if is_also_field(&named.1) { as_plain } else { as_named }),
+        }
+    }
+
+    /// Refuses a plain number in a key if several branches have numbers. Other writers could choose another one.
+    fn check_number_in_key(&mut self, branches: &[TypeId], json: &str) -> Result<(), Fault> {
+        let is_number = json.starts_with(|first: char| first == '-' || first.is_ascii_digit());
+        if !is_number || self.part != Part::Key || self.source == JsonOrigin::Default {
+            return Ok(());
+        }
+        let types = self.types;
+        let mut numeric = branches.iter().map(|id| &types[*id]).filter(|of| of.is_number());
+        let Some(first) = numeric.next() else { return Ok(()) };
+        let Some(second) = numeric.next() else { return Ok(()) };
+        self.is_refused = true;
+        Err(Fault::new(format!(
+            "the union has both {0} and {1}, so equal keys could get different bytes; name the branch, as in \
+             {{\"{0}\": {2}}}",
+            first.branch_name(),
+            second.branch_name(),
+            shortened(json, 40)
+        )))
+    }
+
+    /// Refuses the value that was written from `start` on, if `write` reads its JSON as another value.
+    fn check_other_reading(
+        &mut self,
+        start: usize,
+        named: &Type,
+        write: impl FnOnce(&mut Self) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        let end = self.out.len();
+        let fitted = self.fitted;
+        let written = write(self);
+        let other = self.out.split_off(end);
+        self.fitted = fitted;
+        match written {
+            Err(fault) if self.has_ended() => Err(fault),
+            Ok(()) if other[..] != self.out[start..] => {
+                self.is_refused = true;
+                Err(Fault::new(format!(
+                    "\"{}\" can name a branch, or be a part of the value; give all fields, and name a branch exactly \
+                     where a union has several besides null",
+                    named.branch_name()
+                )))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The branch that the only member of an object names, and the member's value.

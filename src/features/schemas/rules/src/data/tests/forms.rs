@@ -62,6 +62,9 @@ fn equal_keys_in_avro_and_protobuf_have_one_payload() {
         assert_eq!(stored_key(Avro, map, key), b"\x04\x02a\x02\x02b\x04\0");
     }
     assert_eq!(stored_key(Avro, r#""bytes""#, b"test"), b"test");
+    for key in [&b"\0\0\0\0\0\0\0\x28\x40"[..], b"\x02\x18"] {
+        assert_eq!(stored_key(Avro, r#"["double","long"]"#, key), key);
+    }
     let file =
         r#"syntax = "proto3"; message P { int32 id = 1; map<int32, int32> parts = 2; int32 zero = 3; }"#;
     let expected = b"\x08\x07\x12\x04\x08\x01\x10\0\x12\x04\x08\x02\x10\x05";
@@ -102,6 +105,24 @@ fn a_key_is_refused_if_the_content_of_its_any_would_stay_bytes() {
         let error = Encoder::serve(&topic.0, &topic.1, &request, &Prefix("")).unwrap_err().message;
         assert!(error.contains(&format!("field any: an Any in a key {why}")), "{error}");
         assert!(error.ends_with("without encoding"), "{error}");
+    }
+}
+
+#[test]
+fn a_payload_that_does_not_fit_the_latest_version_is_told_to_name_its_own() {
+    for file in ["message P {}", "message P {} message Q {}"] {
+        let topic = Topic::of(Protobuf, file);
+        for version in [None, Some(1)] {
+            let payloads = vec![b"\x10\x01".to_vec().into()];
+            let request = v1::EncodeValuesRequest {
+                subject: "t-value".into(),
+                version,
+                payloads,
+                ..Default::default()
+            };
+            let error = Encoder::serve(&topic.0, &topic.1, &request, &Prefix("")).unwrap_err().message;
+            assert_eq!(error.contains("name that as `version`"), version.is_none(), "{error}");
+        }
     }
 }
 

@@ -59,4 +59,16 @@ fn another_scale_or_time_unit_is_a_misreading() {
     }
     let dates = ["{'title': 'io.debezium.time.Date'}", "{'title': 'org.apache.kafka.connect.data.Date'}"];
     assert!(misread(dates[0], dates[1]).is_empty());
+
+    let field = |annotation: &str| format!("{{'properties': {{'v': {{{annotation}}}}}}}");
+    for (writer, reader, example) in [
+        ("'contentEncoding': 'base64'", "'contentEncoding': 'base16'", "one of the contentEncoding base16"),
+        ("'connect.type': 'int64'", "'connect.type': 'int8'", "129 is read as -127"),
+        ("'connect.type': 'float64'", "'connect.type': 'float32'", "16777217 is read as 16777216"),
+        ("'connect.type': 'int64'", "'title': 'io.debezium.time.Timestamp'", "a plain 1000"),
+    ] {
+        let found = misread(&field(reader), &field(writer)).concat();
+        assert!(found.starts_with("v: ") && found.contains(example), "{found}");
+    }
+    assert!(misread(&field("'connect.type': 'int64'"), &field("'connect.type': 'int32'")).is_empty());
 }

@@ -1,12 +1,41 @@
 //! Compares the values of two enums. A name is all that a value means, so only an alias can rename it.
 
+use super::values::{fate_of_unknown_value, has_closed_enum};
 use super::{STEPS_OF_MEMBER, Search};
+use crate::protobuf::field::Field;
 use crate::protobuf::names::{declared, enum_value};
 use prost_reflect::{EnumDescriptor, EnumValueDescriptor};
 use std::collections::HashSet;
 use thalweg_proto::ApiError;
 
 impl Search<'_> {
+    /// Finds the writer's values that a closed enum lacks. `reader` is the enum of `field`.
+    pub(super) fn closed_enum(
+        &mut self,
+        field: &Field,
+        reader: &EnumDescriptor,
+        writer: &EnumDescriptor,
+        path: &str,
+    ) -> Result<(), ApiError> {
+        let pair = [reader, writer].map(|of| format!("closed {}", of.full_name()));
+        if !has_closed_enum(field) || !self.seen.insert(pair) {
+            return Ok(());
+        }
+        self.budget.spend(STEPS_OF_MEMBER * writer.values().len())?;
+        let older = if self.is_reader_older() { reader } else { writer };
+        for written in writer.values().filter(|value| reader.get_value(value.number()).is_none()) {
+            let why = format!(
+                "the reader's enum of proto2 lacks the number {}, so {} is {}",
+                written.number(),
+                declared(written.name()),
+                fate_of_unknown_value(field)
+            );
+            let place = format!("{}#{}#closed", older.full_name(), written.number());
+            self.found.add(place, path, why, self.budget)?;
+        }
+        Ok(())
+    }
+
     /// `path` leads to the first field that has these types. `previous` is that field's enum in the version before the
     /// reader, unless that version is the writer.
     pub(super) fn enums(

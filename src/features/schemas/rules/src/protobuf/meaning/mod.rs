@@ -9,11 +9,12 @@ mod values;
 
 use super::Linked;
 use super::compare::{fields_set_together, name_in_package, own_messages};
-use super::names::{declared, declared_json_name};
+use super::field::{Field, Fields};
+use super::names::declared;
 use crate::compare::Budget;
 use crate::meaning::{Misreadings, ReaderIs};
 use crate::shortened;
-use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
+use prost_reflect::{Kind, MessageDescriptor};
 use std::collections::{HashMap, HashSet, VecDeque};
 use thalweg_proto::ApiError;
 
@@ -78,18 +79,25 @@ impl Search<'_> {
         writer: &MessageDescriptor,
         path: &str,
     ) -> Result<(), ApiError> {
-        self.budget.spend(STEPS_OF_MEMBER * (1 + reader.fields().len() + writer.fields().len()))?;
+        let read_fields = Field::all_of(reader);
+        let written_fields = Field::all_of(writer);
+        let previous = self.previous_fields(writer);
+        self.budget.spend(STEPS_OF_MEMBER * (1 + read_fields.len() + written_fields.len()))?;
+        self.budget.spend(previous.as_ref().map_or(0, Fields::len))?;
         let older = if self.is_reader_older() { reader } else { writer };
         let place = |number: u32| format!("{}#{number}", older.full_name());
-        let written_by_name = HashMap::<_, _>::from_iter(writer.fields().map(|one| (name_of(&one), one)));
-        for read in reader.fields() {
-            let path = format!("{path}.{}", name_of(&read));
-            let written = writer.get_field(read.number());
-            let namesake = written_by_name.get(&name_of(&read)).filter(|one| one.number() != read.number());
-            let (number, why) = match (namesake, &written) {
-                (Some(namesake), _) => (namesake.number(), Some(renumbered(namesake, &read))),
-                (None, Some(written)) => (read.number(), self.fields(&read, written, &path)?),
-                (None, None) => (read.number(), self.reserved(&read, writer)?),
+        let written_by_name =
+            HashMap::<_, _>::from_iter(written_fields.values().map(|one| (one.name(), one)));
+        for read in read_fields.values() {
+            let path = format!("{path}.{}", read.name());
+            let written = written_fields.get(&read.number());
+            let namesake = written_by_name.get(read.name()).filter(|one| one.number() != read.number());
+            let (number, why) = match (namesake, written) {
+                (Some(namesake), _) => (namesake.number(), Some(renumbered(namesake, read, &read_fields))),
+                (None, Some(written)) => {
+                    (read.number(), self.fields(read, written, previous.as_ref(), &path)?)
+                }
+                (None, None) => (read.number(), self.reserved(read, writer)?),
             };
             if let Some(why) = why {
                 self.found.add(place(number), &path, why, self.budget)?;
@@ -99,8 +107,8 @@ impl Search<'_> {
             if let Some([one, other]) = fields_set_together(&oneof, writer) {
                 let why = format!(
                     "only the reader has {} and {} in a oneof, so a message with both is read with one of them",
-                    name_of(&one),
-                    name_of(&other)
+                    declared(one.name()),
+                    declared(other.name())
                 );
                 let place = format!("{}+{}", place(one.number()), other.number());
                 self.found.add(place, &format!("{path}.{}", oneof.name()), why, self.budget)?;
@@ -109,19 +117,21 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Compares two fields with the same number.
+    /// Compares two fields with the same number. `previous` has the [previous fields](Self::previous_fields).
     fn fields(
         &mut self,
-        reader: &FieldDescriptor,
-        writer: &FieldDescriptor,
+        reader: &Field,
+        writer: &Field,
+        previous: Option<&Fields>,
         path: &str,
     ) -> Result<Option<String>, ApiError> {
-        if name_of(reader) != name_of(writer) && self.was_removed(writer) {
+        let was_removed = previous.is_some_and(|fields| !fields.contains_key(&writer.number()));
+        if reader.name() != writer.name() && was_removed {
             return Ok(Some(format!(
                 "the number {} belonged to the removed field {}, whose values are read as {}",
                 writer.number(),
-                name_of(writer),
-                name_of(reader)
+                writer.name(),
+                reader.name()
             )));
         }
         let mut why = values::misreading(reader, writer);
@@ -133,9 +143,8 @@ impl Search<'_> {
             _ if why.is_some() => {}
             (Kind::Message(read), Kind::Message(written)) => self.add_pair(&read, &written, path),
             (Kind::Enum(read), Kind::Enum(written)) => {
-                let previous =
-                    self.previous_message(writer).and_then(|message| message.get_field(writer.number()));
-                let previous = previous.map(|field| field.kind());
+                self.closed_enum(reader, &read, &written, path)?;
+                let previous = previous.and_then(|fields| fields.get(&writer.number())).map(Field::kind);
                 self.enums(&read, &written, previous.as_ref().and_then(Kind::as_enum), path)?;
             }
             _ => {}
@@ -143,23 +152,15 @@ impl Search<'_> {
         Ok(why)
     }
 
-    /// The message of a writer's field in the version before the reader, unless that version is the writer.
-    fn previous_message(&self, field: &FieldDescriptor) -> Option<MessageDescriptor> {
+    /// The fields of a writer's message in the version before the reader, unless that version is the writer.
+    fn previous_fields(&self, writer: &MessageDescriptor) -> Option<Fields> {
         let ReaderIs::Later { previous, .. } = self.reader_is else { return None };
-        previous.file_of_records.parent_pool().get_message_by_name(field.parent_message().full_name())
-    }
-
-    /// Whether the version before the reader lacks the number of a writer's field.
-    fn was_removed(&self, field: &FieldDescriptor) -> bool {
-        self.previous_message(field).is_some_and(|message| message.get_field(field.number()).is_none())
+        let message = previous.file_of_records.parent_pool().get_message_by_name(writer.full_name())?;
+        Some(Field::all_of(&message))
     }
 
     /// Checks that a new field has no number that the writer has reserved.
-    fn reserved(
-        &mut self,
-        reader: &FieldDescriptor,
-        writer: &MessageDescriptor,
-    ) -> Result<Option<String>, ApiError> {
+    fn reserved(&mut self, reader: &Field, writer: &MessageDescriptor) -> Result<Option<String>, ApiError> {
         self.budget.spend(writer.reserved_ranges().len())?;
         let number = reader.number();
         let is_reused =
@@ -167,43 +168,38 @@ impl Search<'_> {
         Ok(is_reused.then(|| {
             format!(
                 "the number {number} is reserved, so values of a removed field are read as {}",
-                name_of(reader)
+                reader.name()
             )
         }))
     }
 }
 
-fn name_of(field: &FieldDescriptor) -> String {
-    declared(field.name()).to_owned()
-}
-
-fn json_name_of(field: &FieldDescriptor) -> &str {
-    declared_json_name(field.name(), field.json_name())
-}
-
 /// Finds a number that has another name. Only the name in JSON can tell a renamed field from one with another meaning.
-fn undeclared_rename(writer: &FieldDescriptor, reader: &FieldDescriptor) -> Option<String> {
-    let old = name_of(writer);
-    let new = name_of(reader);
-    let keeps_old_name = [old.as_str(), json_name_of(writer)].contains(&json_name_of(reader));
+fn undeclared_rename(writer: &Field, reader: &Field) -> Option<String> {
+    let old = writer.name();
+    let new = reader.name();
+    let keeps_old_name = [old, writer.json_name()].contains(&reader.json_name());
     if old == new || keeps_old_name {
         return None;
     }
+    let to_rename = match reader {
+        Field::Own(_) => format!("to rename a field, add [json_name = \"{old}\"] for one version"),
+        Field::Extension(_) => "an extension cannot be renamed".to_owned(),
+    };
     Some(format!(
-        "the number {} has another name, so a value of {old} is read as {new} (give a new field a new number; to \
-         rename a field, add [json_name = \"{old}\"] for one version)",
+        "the number {} has another name, so a value of {old} is read as {new} (give a new field a new number; \
+         {to_rename})",
         writer.number()
     ))
 }
 
 /// Describes two fields with the same name and different numbers.
-fn renumbered(writer: &FieldDescriptor, reader: &FieldDescriptor) -> String {
-    let taken_for = reader.parent_message().get_field(writer.number());
+fn renumbered(writer: &Field, reader: &Field, read_fields: &Fields) -> String {
     format!(
         "the writer's number is {} and the reader's {}, so a value of {} is read as {}",
         writer.number(),
         reader.number(),
-        name_of(writer),
-        taken_for.map_or("not set".to_owned(), |other| name_of(&other))
+        writer.name(),
+        read_fields.get(&writer.number()).map_or("not set", Field::name)
     )
 }

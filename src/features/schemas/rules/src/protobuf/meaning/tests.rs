@@ -89,12 +89,51 @@ fn a_field_must_keep_its_default_and_its_unit() {
         ("default = 5".to_owned(), "default = 7".to_owned(), "an omitted 5 is read as 7"),
         (parameter("scale", "2"), parameter("scale", "4"), "1e-2 is read as 1e-4"),
         (parameter("connect.name", "Time"), parameter("connect.name", "MicroTime"), "as the MicroTime 1000"),
+        ("default = 0".to_owned(), parameter("connect.name", "io.debezium.time.Timestamp"), "a plain 1000"),
     ] {
         let [writer, reader] = [writer, reader].map(|option| format!("optional int64 a = 1 [{option}];"));
         assert_misreads("proto2", &writer, &reader, example);
     }
     let list = "repeated string a = 1;";
     assert_misreads("proto2", "optional string a = 1 [default = 'x'];", list, "\"x\" is read as []");
+}
+
+#[test]
+fn a_closed_enum_must_have_each_value_of_the_writer() {
+    let all = "enum E { OK = 0; FAILED = 1; }";
+    for (writer, reader, example) in [
+        ("optional E a = 1;", "optional E a = 1;", "FAILED is read as OK"),
+        ("repeated E a = 1;", "repeated E a = 1;", "FAILED is dropped"),
+        ("map<string, E> a = 1;", "map<string, E> a = 1;", "FAILED is dropped"),
+        ("optional int32 a = 1;", "optional E a = 1;", "1 is read as OK"),
+    ] {
+        let writer = format!("{all} {writer}");
+        assert_misreads("proto2", &writer, &format!("enum E {{ OK = 0; }} {reader}"), example);
+    }
+    assert_eq!(
+        between("proto2", "enum E { OK = 0; } optional E a = 1;", &format!("{all} optional E a = 1;")),
+        ""
+    );
+}
+
+#[test]
+fn an_extension_is_compared_like_a_field() {
+    let with = |fields: &str| format!("extensions 10 to 20; extend M {{ {fields} }}");
+    let cents = with("optional int64 cents = 10;");
+    for (reader, example) in [
+        ("optional sint64 cents = 10;", "the writer has int64 and the reader sint64"),
+        ("optional int32 grams = 10;", "5000000000 is read as 705032704"),
+        ("optional int64 grams = 10;", "a value of [p.M.cents] is read as [p.M.grams]"),
+        ("optional int64 cents = 11;", "is read as not set"),
+        ("optional int64 cents = 10 [default = 7];", "an omitted 0 is read as 7"),
+    ] {
+        let found = between("proto2", &cents, &with(reader));
+        assert!(found.starts_with("M.[p.M.") && found.contains(example), "{reader}: {found}");
+    }
+    assert_misreads("proto2", &cents, "optional int64 a = 10;", "a value of [p.M.cents] is read as a");
+    let more = with("optional int64 cents = 10; optional int32 grams = 11;");
+    assert_eq!(between("proto2", &cents, &more), "");
+    assert_eq!(between("proto2", &more, &cents), "");
 }
 
 #[test]

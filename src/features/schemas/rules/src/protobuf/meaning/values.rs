@@ -1,11 +1,12 @@
 //! Compares the types, the defaults and the units of two fields with the same number.
 
 use crate::protobuf::compare::{encoding, is_same_message};
+use crate::protobuf::field::Field;
 use crate::protobuf::print::{constant, type_name};
-use prost_reflect::{FieldDescriptor, Kind, MapKey, Value};
+use prost_reflect::{Kind, MapKey, Syntax, Value};
 
 /// The cause of a misreading, with an example. It does not look into messages, or at the names of enum values.
-pub(super) fn misreading(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Option<String> {
+pub(super) fn misreading(reader: &Field, writer: &Field) -> Option<String> {
     if let Some(example) = changed_value(reader, writer) {
         let [read, written] = [reader, writer].map(|field| type_name(&field.kind()));
         return Some(format!("the writer has {written} and the reader {read}, so {example}"));
@@ -27,7 +28,7 @@ pub(super) fn misreading(reader: &FieldDescriptor, writer: &FieldDescriptor) -> 
 }
 
 /// Finds a field that no longer tells whether it is set.
-fn lost_presence(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Option<String> {
+fn lost_presence(reader: &Field, writer: &Field) -> Option<String> {
     (can_be_unset(writer) && omits_default(reader)).then(|| {
         let default = constant(&reader.kind(), &reader.default_value());
         format!("only the writer's field is optional, so \"not set\" is read as {default} (keep it optional)")
@@ -35,7 +36,7 @@ fn lost_presence(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Option<S
 }
 
 /// Finds a field that begins to tell whether it is set.
-fn gained_presence(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Option<String> {
+fn gained_presence(reader: &Field, writer: &Field) -> Option<String> {
     (omits_default(writer) && can_be_unset(reader)).then(|| {
         let default = constant(&writer.kind(), &writer.default_value());
         format!("only the reader's field can be unset, so {default} is read as \"not set\" (add a new field)")
@@ -43,29 +44,29 @@ fn gained_presence(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Option
 }
 
 /// Finds a single value that becomes a list, although the data does not have its default.
-fn default_as_empty_list(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Option<String> {
-    let declares_default = can_be_unset(writer) && writer.field_descriptor_proto().default_value.is_some();
+fn default_as_empty_list(reader: &Field, writer: &Field) -> Option<String> {
+    let declares_default = can_be_unset(writer) && writer.declares_default();
     (reader.is_list() && (omits_default(writer) || declares_default)).then(|| {
         let default = constant(&writer.kind(), &writer.default_value());
         format!("only the reader has a list, so {default} is read as [] (add a new field)")
     })
 }
 
-fn can_be_unset(field: &FieldDescriptor) -> bool {
-    field.supports_presence() && !field.is_required() && !field.parent_message().is_map_entry()
+fn can_be_unset(field: &Field) -> bool {
+    field.supports_presence() && !field.is_required() && !field.is_in_map_entry()
 }
 
 /// Whether the data is the same for the field's default and for no value.
-fn omits_default(field: &FieldDescriptor) -> bool {
+fn omits_default(field: &Field) -> bool {
     !field.supports_presence() && !is_repeated(field)
 }
 
-fn is_repeated(field: &FieldDescriptor) -> bool {
+fn is_repeated(field: &Field) -> bool {
     field.is_list() || field.is_map()
 }
 
 /// A value of the writer's type that the reader's type changes.
-fn changed_value(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Option<String> {
+fn changed_value(reader: &Field, writer: &Field) -> Option<String> {
     let read = reader.kind();
     let written = writer.kind();
     let garbled = || Some("a value is dropped, or read as another one".to_owned());
@@ -83,12 +84,31 @@ fn changed_value(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Option<S
         (Kind::Enum(_), Kind::Bool) => {
             Some(format!("true is read as {}", constant(&read, &Value::EnumNumber(1))))
         }
+        (Kind::Enum(of), _) if has_closed_enum(reader) && written.as_enum().is_none() => {
+            let lacking = (0..).find(|number| of.get_value(*number).is_none())?;
+            Some(format!("{lacking} is {}", fate_of_unknown_value(reader)))
+        }
         _ => extreme_numbers(&written).into_iter().find_map(|number| {
             let taken = cast(number, &read)?;
             let shown = if read == Kind::Bool { "true".to_owned() } else { taken.to_string() };
             (taken != number).then(|| format!("{number} is read as {shown}"))
         }),
     }
+}
+
+/// Whether a field has an enum, and takes no number that the enum lacks. In Java and C++, that also holds for an enum of
+/// proto3 in a field of proto2.
+pub(super) fn has_closed_enum(field: &Field) -> bool {
+    let Kind::Enum(of) = field.kind() else { return false };
+    [of.parent_file(), field.parent_file()].iter().any(|file| file.syntax() == Syntax::Proto2)
+}
+
+/// What a field with a closed enum does with a number that the enum lacks.
+pub(super) fn fate_of_unknown_value(field: &Field) -> String {
+    if field.is_list() || field.is_in_map_entry() {
+        return "dropped".to_owned();
+    }
+    format!("read as {}", constant(&field.kind(), &field.default_value()))
 }
 
 /// Numbers of an integer type. Another type that keeps these keeps all its numbers.
@@ -119,7 +139,7 @@ fn cast(number: i128, kind: &Kind) -> Option<i128> {
 }
 
 /// A default is not stored, so the reader uses its own.
-fn changed_default(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Option<String> {
+fn changed_default(reader: &Field, writer: &Field) -> Option<String> {
     if is_repeated(reader) || reader.kind().as_message().is_some() || writer.is_required() {
         return None;
     }
@@ -136,7 +156,7 @@ fn changed_default(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Option
 }
 
 /// Finds another scale of a decimal, or another logical type, such as another unit of time.
-fn changed_unit(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Option<String> {
+fn changed_unit(reader: &Field, writer: &Field) -> Option<String> {
     let changed =
         |name| parameter(reader, name).zip(parameter(writer, name)).filter(|(one, other)| one != other);
     if let Some((read, written)) = changed("scale") {
@@ -144,13 +164,19 @@ fn changed_unit(reader: &FieldDescriptor, writer: &FieldDescriptor) -> Option<St
             "the writer's scale is {written} and the reader's {read}, so 1e-{written} is read as 1e-{read}"
         ));
     }
+    if parameter(writer, "connect.name").is_none() && !extreme_numbers(&writer.kind()).is_empty() {
+        let time = parameter(reader, "connect.name").filter(|name| name.starts_with("io.debezium.time."))?;
+        return Some(format!(
+            "only the reader has a type of time, so a plain 1000 is read as the {time} 1000"
+        ));
+    }
     let (read, written) = changed("connect.name")?;
     Some(format!("the connect.name is another one, so the {written} 1000 is read as the {read} 1000"))
 }
 
 /// A parameter of a field, as Kafka Connect declares it.
-fn parameter(field: &FieldDescriptor, name: &str) -> Option<String> {
-    let option = field.parent_pool().get_extension_by_name("confluent.field_meta")?;
+fn parameter(field: &Field, name: &str) -> Option<String> {
+    let option = field.parent_file().parent_pool().get_extension_by_name("confluent.field_meta")?;
     let options = field.options();
     let (_, meta) = options.extensions().find(|(extension, _)| *extension == option)?;
     let parameters = meta.as_message()?.get_field_by_name("params")?;

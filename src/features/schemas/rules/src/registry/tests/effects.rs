@@ -103,6 +103,15 @@ fn a_removed_field_cannot_return_with_another_meaning() {
 }
 
 #[test]
+fn a_misreading_of_a_soft_deleted_version_is_a_warning() {
+    let mut registry = Logged::default();
+    registry.register("s", priced(2, "")).unwrap();
+    registry.delete("s", None, false).unwrap();
+    let warnings = registry.now.register(&request("s", priced(4, "")), ALL).unwrap().answer.warnings;
+    assert!(warnings.concat().contains(MISREAD_PRICE), "{warnings:?}");
+}
+
+#[test]
 fn names_can_change_step_by_step() {
     let mut registry = Logged::with_level(Compatibility::FullTransitive);
     for (values, field) in [

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::avro::{BytesForm, Codec};
-use crate::data::{Steps, Times, zigzag};
+use crate::data::{Part, Steps, Times, zigzag};
 use proptest::prelude::*;
 use proptest::sample::select;
 use thalweg_json::number::Exact;
@@ -50,7 +50,7 @@ impl Type {
     fn encode(self, value: &str) -> Option<Vec<u8>> {
         let mut data = Vec::new();
         let json = format!(r#"{{"v":{value}}}"#);
-        self.codec().encode(&json, BytesForm::Base64, &mut Steps::default(), &mut data).ok()?;
+        self.codec().encode(Part::Value, &json, BytesForm::Base64, &mut Steps::default(), &mut data).ok()?;
         Some(data)
     }
 
@@ -75,8 +75,9 @@ fn promoted(writer: Type, reader: Type, data: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn assert_keeps_values(writer: Type, reader: Type) {
-    let is_time_in_long = reader.0 == "long" && !reader.1.is_empty();
-    assert!(!(matches!(writer, Type("int", "")) && is_time_in_long), "an int was never {reader:?}");
+    let is_time = matches!(reader.0, "int" | "long") && !reader.1.is_empty();
+    let is_plain = writer.1.is_empty() && (writer.0 == "int" || writer.0 == reader.0);
+    assert!(!(is_plain && is_time), "{writer:?} was never {reader:?}");
     // A time and a plain number agree on the number. Two times must agree on the time.
     let times = if writer.1.is_empty() || reader.1.is_empty() { Times::Plain } else { Times::Iso };
     for data in VALUES.iter().filter_map(|value| writer.encode(value)) {
@@ -174,6 +175,24 @@ proptest! {
                     assert_eq!(reader.read(writer, symbol), previous.read(writer, symbol));
                 }
             }
+        }
+    }
+
+    #[test]
+    fn a_branch_is_never_read_as_its_namesake(
+        level in select(&LEVELS[..]),
+        unions in prop::collection::vec(prop::sample::subsequence(vec!["a.P", "b.P", "c.P"], 1..=3), 4),
+    ) {
+        let mut history = History::new(level);
+        for names in unions {
+            let branches = Vec::from_iter(names.iter().map(|name| record(name, "").text)).join(",");
+            history.offer(names, record("R", &format!(r#"{{"name":"v","type":[{branches}]}}"#)));
+        }
+        for (writer, reader) in history.pairs() {
+            let [written, known] = [writer, reader].map(|index| &history.versions[index]);
+            // A single type can move to another namespace.
+            let keeps_all = written.iter().all(|name| known.contains(name));
+            assert!(keeps_all || written.len() == 1, "{known:?} reads {written:?}");
         }
     }
 

@@ -224,6 +224,23 @@ proptest! {
     #![proptest_config(seeded(150))]
 
     #[test]
+    fn a_closed_enum_has_all_values_that_it_can_meet(
+        level in select(&LEVELS[..]),
+        field in select(vec!["optional E e = 1;", "extensions 1; extend M { optional E e = 1; }"]),
+        enums in prop::collection::vec(prop::sample::subsequence(vec!["X = 1;", "Y = 2;"], 0..=2), 4),
+    ) {
+        let mut history = History::new(level);
+        for values in enums {
+            let text = format!("syntax = 'proto2'; message M {{ {field} }} enum E {{ OK = 0; {} }}", values.concat());
+            history.offer(values, v1::Schema { text, ..proto("") });
+        }
+        for (writer, reader) in history.pairs() {
+            let [written, known] = [writer, reader].map(|index| &history.versions[index]);
+            assert!(written.iter().all(|value| known.contains(value)), "{known:?} reads {written:?}");
+        }
+    }
+
+    #[test]
     fn no_accepted_version_changes_a_value(
         level in select(&LEVELS[..]),
         changes in prop::collection::vec(prop::collection::vec(edits(), 1..3), 8),
