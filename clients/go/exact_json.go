@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"reflect"
 	"regexp"
 	"strconv"
@@ -39,12 +40,12 @@ func hasReplacementCharacter(payload []byte) bool {
 	return bytes.Contains(payload, []byte("\ufffd")) || bytes.Contains(payload, []byte(`\ufffd`))
 }
 
-// unmarshalJSON is like json.Unmarshal. In an `any`, a whole number that a float64 would change is a json.Number.
+// unmarshalJSON is like json.Unmarshal. In an `any`, an integer of 2^53 or more is a json.Number.
 func unmarshalJSON(payload []byte, target any) error {
 	if err := checkJSONText(payload); err != nil {
 		return err
 	}
-	if !mayHaveRoundedInteger(payload) || !json.Valid(payload) {
+	if !mayHaveUnsafeInteger(payload) || !json.Valid(payload) {
 		return json.Unmarshal(payload, target)
 	}
 	decoder := json.NewDecoder(bytes.NewReader(payload))
@@ -67,23 +68,23 @@ func checkJSONText(payload []byte) error {
 	return nil
 }
 
-// mayHaveRoundedInteger is a quick test that also finds digits in strings.
-func mayHaveRoundedInteger(payload []byte) bool {
+// mayHaveUnsafeInteger is a quick test that also finds digits in strings.
+func mayHaveUnsafeInteger(payload []byte) bool {
 	for digits := range bytes.FieldsFuncSeq(payload, func(r rune) bool { return (r < '0' || r > '9') && r != '.' }) {
-		if isRoundedInteger(string(digits)) {
+		if isUnsafeInteger(string(digits)) {
 			return true
 		}
 	}
 	return false
 }
 
-// isRoundedInteger reports whether a JSON number is a whole number that no float64 holds, or prints as.
-func isRoundedInteger(text string) bool {
+// isUnsafeInteger reports whether a JSON number is an integer so large that its float64 also stands for others.
+func isUnsafeInteger(text string) bool {
 	if len(text) <= safeDigits || strings.ContainsAny(text, ".eE") {
 		return false
 	}
 	number, _ := strconv.ParseFloat(text, 64)
-	return text != strconv.FormatFloat(number, 'f', 0, 64) && text != strconv.FormatFloat(number, 'f', -1, 64)
+	return math.Abs(number) >= 1<<53
 }
 
 // restoreFloat turns a json.Number in an `any` into a float64, if that can hold the number.
@@ -91,7 +92,7 @@ func restoreFloat(part reflect.Value, _ string) {
 	if part.Kind() != reflect.Interface || part.NumMethod() > 0 || !part.CanSet() {
 		return
 	}
-	if text, ok := part.Interface().(json.Number); ok && !isRoundedInteger(string(text)) {
+	if text, ok := part.Interface().(json.Number); ok && !isUnsafeInteger(string(text)) {
 		if number, err := text.Float64(); err == nil {
 			part.Set(reflect.ValueOf(number))
 		}

@@ -159,6 +159,47 @@ func keyNumber(text string) (string, error) {
 	return sign + "0." + strings.Repeat("0", -point) + digits, nil
 }
 
+// hasUnionOfNumbers tells whether Avro schemas have a union with several numeric branches. Each comes after those that it uses.
+func hasUnionOfNumbers(schemas []string) (found bool) {
+	// It also gets the short names of fixed decimals.
+	numeric := map[string]bool{"int": true, "long": true, "float": true, "double": true}
+	shortName := func(name string) string { return name[strings.LastIndex(name, ".")+1:] }
+	// visit searches a type, and tells whether it is a number.
+	var visit func(schema any) bool
+	visit = func(schema any) bool {
+		switch schema := schema.(type) {
+		case string:
+			return numeric[shortName(schema)]
+		case []any:
+			numbers := 0
+			for _, branch := range schema {
+				if visit(branch) {
+					numbers++
+				}
+			}
+			found = found || numbers > 1
+		case map[string]any:
+			fields, _ := schema["fields"].([]any)
+			for _, part := range append(fields, schema["items"], schema["values"]) {
+				visit(part)
+			}
+			isDecimal := schema["logicalType"] == "decimal"
+			if name, ok := schema["name"].(string); ok && isDecimal && schema["type"] == "fixed" {
+				numeric[shortName(name)] = true
+			}
+			return visit(schema["type"]) || isDecimal
+		}
+		return false
+	}
+	for _, text := range schemas {
+		var schema any
+		if json.Unmarshal([]byte(text), &schema) == nil {
+			visit(schema)
+		}
+	}
+	return found
+}
+
 // protobufKey encodes a message in the form of keys.
 func protobufKey(message proto.Message) ([]byte, error) {
 	payload, err := proto.MarshalOptions{Deterministic: true}.Marshal(message)

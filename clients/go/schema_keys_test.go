@@ -49,3 +49,19 @@ func TestAGroupAndAnAnyGetTheFormOfAKey(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestAUnionOfNumbersIsFoundAtAnyDepth(t *testing.T) {
+	price := `{"type":"fixed","name":"Price","namespace":"shop","size":4,"logicalType":"decimal","precision":4}`
+	for schema, expected := range map[string]bool{
+		`["long",{"type":"int"}]`:  true,
+		`["long","shop.Price"]`:    true,
+		`["null","long","string"]`: false,
+		`{"type":"map","values":["double",{"type":"bytes","logicalType":"decimal","precision":4}]}`:               true,
+		`{"type":"record","name":"R","fields":[{"name":"a","type":{"type":"array","items":["float","double"]}}]}`: true,
+		`{"type":"record","name":"R","fields":[{"name":"a","type":"int"},{"name":"b","type":"long"}]}`:            false,
+	} {
+		if hasUnionOfNumbers([]string{price, schema}) != expected {
+			t.Error(schema)
+		}
+	}
+}

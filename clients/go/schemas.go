@@ -141,7 +141,8 @@ func (p *Producer) SendValue(ctx context.Context, key []byte, value any, schema 
 }
 
 // Decode reads the value of a record with the schema that it names. The target is a pointer, and for Protobuf a message
-// of the record's type. A null leaves it unchanged. Data that does not fit fails with a [Permanent] INVALID_RECORD.
+// of the record's type. It is reset first, but a null leaves it unchanged. Data that does not fit fails with a [Permanent]
+// INVALID_RECORD.
 func (c *Client) Decode(ctx context.Context, record *Record, target any) error {
 	return c.DecodeAs(ctx, record, nil, target)
 }
@@ -185,10 +186,26 @@ func (c *Client) decodeData(ctx context.Context, part string, data, header []byt
 	if err != nil {
 		return err
 	}
+	resetTarget(target)
 	if cause := entry.decode(data[size:], target); cause != nil {
 		return entry.refusal(cause)
 	}
 	return nil
+}
+
+// resetTarget removes an earlier record from a target. JSON and Avro would keep the fields and entries that the next one lacks.
+func resetTarget(target any) {
+	pointer := reflect.ValueOf(target)
+	// The decoders fill the pointer in an `any`, if it has one.
+	if outer, ok := target.(*any); ok && outer != nil {
+		if inner := reflect.ValueOf(*outer); inner.Kind() == reflect.Pointer {
+			pointer = inner
+		}
+	}
+	// Protobuf resets its messages itself.
+	if _, isMessage := target.(proto.Message); !isMessage && pointer.Kind() == reflect.Pointer && !pointer.IsNil() {
+		pointer.Elem().SetZero()
+	}
 }
 
 // refusal turns the errors of the formats' packages into one.
@@ -283,7 +300,7 @@ func (c *Client) loadEncoder(entry *schemaEntry, key schemaKey, schema *Schema) 
 	case format == pb.SchemaFormat_SCHEMA_FORMAT_PROTOBUF:
 		return &Error{Code: "INVALID_REQUEST", Message: "subject " + key.subject + " has Protobuf, so the value must be a message"}
 	case format != pb.SchemaFormat_SCHEMA_FORMAT_JSON:
-		return c.compile(entry, c.avro, version.Schema)
+		return c.loadAvroEncoder(entry, key, version.Schema)
 	default:
 		return c.loadJSONEncoder(entry, key, version.Schema)
 	}
@@ -294,6 +311,23 @@ func wouldMoveKeys(subject string) *Error {
 	text := "the schema is not version 1 of subject %s, and each version puts a key into another partition; " +
 		"encode with the schema of the topic's keys and the subject TOPIC-key, where that schema has the same id"
 	return &Error{Code: "INVALID_REQUEST", Message: fmt.Sprintf(text, subject)}
+}
+
+// loadAvroEncoder refuses keys whose numbers need a named branch, because a codec does not know that it writes a key.
+func (c *Client) loadAvroEncoder(entry *schemaEntry, key schemaKey, schema *pb.Schema) *Error {
+	if err := c.compile(entry, c.avro, schema); err != nil || !key.hasKeys {
+		return err
+	}
+	var failure *Error
+	var texts []string
+	for _, used := range c.references(schema, &failure) {
+		texts = append(texts, used)
+	}
+	if failure == nil && hasUnionOfNumbers(append(texts, schema.Text)) {
+		return unusableSchema(errors.New("a union has several numeric branches, so equal keys could get different bytes; " +
+			"send the key's bytes, or let the broker encode it with EncodeValues"))
+	}
+	return failure
 }
 
 // loadJSONEncoder uses the client's JSON codec, if there is one that can use the schema.

@@ -73,6 +73,14 @@ func TestNullsStayAndMistakesHaveCodes(t *testing.T) {
 	expectCode(t, err, "UNKNOWN_SUBJECT")
 	_, err = client.Encode(ctx, rand.Text(), 1, &Schema{Format: "avro", Text: `"int"`})
 	expectCode(t, err, "UNSUPPORTED")
+	client.avro = func(string, iter.Seq2[string, string]) (func(any) ([]byte, error), func([]byte, any) error, error) {
+		return json.Marshal, nil, nil
+	}
+	numbers := &Schema{Format: "avro", Text: `["int","long"]`}
+	_, err = client.Encode(ctx, rand.Text(), 1, numbers)
+	must(t, err)
+	_, err = client.EncodeKey(ctx, rand.Text(), 1, numbers)
+	expectCode(t, err, "INVALID_SCHEMA")
 }
 
 func TestANewVersionOfAnySubjectMovesNoKey(t *testing.T) {
@@ -154,10 +162,10 @@ func TestDoubtfulSchemasGiveWarnings(t *testing.T) {
 func TestJSONValuesAreExactOrRefused(t *testing.T) {
 	type holder struct{ A any }
 	client, subject, schema := connect(t), rand.Text(), &Schema{Format: "json", Text: `{"type":"object"}`}
-	sent := map[string]holder{"x": {[]any{json.Number("-9007199254740993"), 1.0, float64(1 << 60), `\ufffd\ud800`, nil}}}
+	sent := map[string]holder{"x": {[]any{json.Number("-9007199254740993"), 1.0, float64(1<<53 - 1), json.Number("1152921504606846976"), json.Number("1152921504606847000"), `\ufffd\ud800`, nil}}}
 	data, err := client.Encode(t.Context(), subject, sent, schema)
 	must(t, err)
-	var read map[string]holder
+	read := map[string]holder{"of an earlier record": {}}
 	if must(t, client.Decode(t.Context(), &Record{Value: data}, &read)); !reflect.DeepEqual(read, sent) {
 		t.Fatalf("%#v", read)
 	}

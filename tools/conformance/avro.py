@@ -19,6 +19,11 @@ def logical(kind: str, name: str) -> Json:
     return {"type": kind, "logicalType": name}
 
 
+def debezium(name: str) -> Json:
+    """Returns a time as Debezium writes it."""
+    return {"type": "long", "connect.name": f"io.debezium.time.{name}"}
+
+
 def decimal(precision: int = 6, scale: int = 2, **more: object) -> Json:
     """Returns a decimal."""
     return {**logical("bytes", "decimal"), "precision": precision, "scale": scale, **more}
@@ -101,6 +106,27 @@ CHANGES = {
         {"kg": 2, "code": "P1"},
     ),
     "other_namespace": Change(record("one.Same"), {}, record("other.Same"), {}),
+    "namesakes_in_union": Change(
+        [record("sale.P"), record("refund.P")], {"refund.P": {}}, [record("sale.P"), "string"], REFUSED
+    ),
+    "namesakes_out_of_union": Change(
+        [enum("sale.E", "A"), enum("refund.E", "A")], {"refund.E": "A"}, enum("sale.E", "A"), REFUSED
+    ),
+    "namesakes_merged_by_alias": Change(
+        [record("sale.Q"), record("refund.Q")], {"refund.Q": {}}, record("sale.Q", aliases=["refund.Q"]), {}
+    ),
+    "alias_before_short_name": Change(
+        [record("sale.S"), record("refund.S", field("x", "int"))],
+        {"refund.S": {"x": 1}},
+        [record("sale.S"), record("Refund", field("x", "int"), aliases=["refund.S"])],
+        {"Refund": {"x": 1}},
+    ),
+    "name_before_alias": Change(
+        [record("A"), record("B", field("x", "int"))],
+        {"B": {"x": 1}},
+        [record("A", field("y", "int", default=0), aliases=["B"]), record("B", field("x", "int"))],
+        {"B": {"x": 1}},
+    ),
     "other_name": Change(record("Cat"), {}, record("Dog"), REFUSED),
     "field_without_default": Change(record("Bare"), {}, record("Bare", field("x", ["null", "int"])), REFUSED),
     "swapped_aliases": Change(
@@ -117,7 +143,12 @@ CHANGES = {
     "bytes_to_decimal": Change("bytes", "MQ==", decimal(), REFUSED),
     "decimal_to_bytes": Change(decimal(), 1, "bytes", REFUSED),
     "same_unit": Change(MILLIS, NOON_MILLIS, ["null", MILLIS], NOON),
-    "long_to_timestamp": Change("long", NOON_MILLIS, MILLIS, NOON),
+    "long_to_timestamp": Change("long", 1_800_000_000, MILLIS, REFUSED),
+    "int_to_date": Change("int", 20_000, ["null", DATE], REFUSED),
+    "long_to_debezium": Change("long", 1_800_000_000, debezium("Timestamp"), REFUSED),
+    "other_unit_of_debezium": Change(debezium("Timestamp"), NOON_MILLIS, debezium("MicroTimestamp"), REFUSED),
+    "debezium_to_long": Change(debezium("Timestamp"), NOON_MILLIS, "long", NOON_MILLIS),
+    "same_unit_of_debezium": Change(debezium("MicroTime"), 1, logical("long", "time-micros"), "00:00:00.000001"),
     "timestamp_to_long": Change(MILLIS, NOON_MILLIS, "long", NOON_MILLIS),
     "other_unit": Change(MILLIS, NOON_MILLIS, MICROS, REFUSED),
     "date_to_timestamp": Change(DATE, 20_000, MILLIS, REFUSED),

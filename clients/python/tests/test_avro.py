@@ -71,7 +71,7 @@ class Avro(unittest.TestCase):
         self.assertEqual(encode(duration, timedelta(days=45)), bytes([0, 0, 0, 0, 45, 0, 0, 0, 0, 0, 0, 0]))
 
     def test_values_and_defaults_have_the_logical_types_of_the_reader(self) -> None:
-        self.assertEqual(resolved("int", 0, INSTANT), datetime.fromtimestamp(0, UTC))
+        self.assertEqual(resolved(INSTANT, NOON, ["null", INSTANT]), NOON)
         self.assertEqual(resolved(DATE, date(1970, 1, 2), "int"), 1)
         self.assertEqual((resolved("bytes", b"a", "string"), resolved("string", "a", "bytes")), ("a", b"a"))
         days = {"name": "days", "type": {"type": "array", "items": DATE}, "default": [1]}
@@ -95,8 +95,40 @@ class Avro(unittest.TestCase):
             inner = record("Inner", {"name": "at", "type": kind})
             return record("R", {"name": first, "type": inner}, {"name": second, "type": ["null", "Inner"]})
 
-        found = resolved(pair("a", "b", "long"), {"a": {"at": 0}, "b": {"at": 0}}, pair("b", "a", INSTANT))
-        self.assertEqual(found, {name: {"at": datetime.fromtimestamp(0, UTC)} for name in "ab"})
+        found = resolved(pair("a", "b", INSTANT), {"a": {"at": 5}, "b": {"at": 5}}, pair("b", "a", "long"))
+        self.assertEqual(found, {name: {"at": 5} for name in "ab"})
+
+    def test_branches_are_told_apart_also_where_they_are_only_named(self) -> None:
+        def chain(*branches: object) -> object:
+            return record("sale.P", {"name": "next", "type": ["null", "sale.P", *branches]})
+
+        writer, reader = chain(record("refund.P", {"name": "next", "type": "null"})), chain()
+        sales = {"next": ("sale.P", {"next": None})}
+        self.assertEqual(resolved(writer, sales, reader), {"next": {"next": None}})
+        with self.assertRaisesRegex(ValueError, r"refund\.P.*alias"):
+            resolved(writer, {"next": ("refund.P", {"next": None})}, reader)
+
+        x, y = {"name": "x", "type": "int"}, {"name": "y", "type": "int", "default": 0}
+        old, new = (
+            record(
+                "R",
+                {"name": "a", "type": first},
+                {"name": "b", "type": record("B", x)},
+                {"name": "c", "type": ["A", "B"]},
+            )
+            for first in (record("A"), {"type": "record", "name": "A", "fields": [y], "aliases": ["B"]})
+        )
+        self.assertEqual(resolved(old, {"a": {}, "b": {"x": 1}, "c": {"x": 2}}, new)["c"], {"x": 2})
+
+    def test_a_number_in_a_key_needs_a_clear_branch(self) -> None:
+        def key(schema: object, value: object) -> bytes:
+            return avro(json.dumps(schema), [], has_keys=True)[0](value)
+
+        for schema, value in [(["long", "int"], 5), (["float", "double"], 0.5), (["long", DECIMAL], Decimal(5))]:
+            self.assertRaisesRegex(TypeError, "name one", key, schema, value)
+        self.assertEqual(key(["long", "int"], ("int", 5)), b"\2\n")
+        self.assertEqual(key(["string", "long"], 5), b"\2\n")
+        self.assertEqual(key(["long", "int", "boolean"], True), b"\4\1")
 
     def test_a_reader_has_references_and_needs_avro(self) -> None:
         client = self.enterContext(thalweg.Client(os.environ["THALWEG_BOOTSTRAP"]))

@@ -6,22 +6,39 @@ import { type Decimal, decimalBytes, decimalText } from "./avro-decimal.js";
 
 type Convert = (type: Type, value: unknown) => unknown;
 
+const NUMBERS = ["int", "long", "float", "double"];
 const MILLIS_PER_DAY = 86_400_000;
 const UNITS_PER_MILLI: Record<string, number> = {
   "timestamp-millis": 1,
   "timestamp-micros": 1e3,
   "timestamp-nanos": 1e6,
 };
+/** Debezium and Kafka Connect can write a `connect.name` in place of a logical type. */
+const CONNECT_TIMES = new Map<unknown, string>([
+  ["io.debezium.time.Date", "date"],
+  ["io.debezium.time.Time", "time-millis"],
+  ["io.debezium.time.MicroTime", "time-micros"],
+  ["io.debezium.time.NanoTime", "time-nanos"],
+  ["io.debezium.time.Timestamp", "local-timestamp-millis"],
+  ["io.debezium.time.MicroTimestamp", "local-timestamp-micros"],
+  ["io.debezium.time.NanoTimestamp", "local-timestamp-nanos"],
+  ["org.apache.kafka.connect.data.Date", "date"],
+  ["org.apache.kafka.connect.data.Time", "time-millis"],
+  ["org.apache.kafka.connect.data.Timestamp", "timestamp-millis"],
+]);
 
 // The types of avsc are frozen.
 const decimals = new WeakMap<Type, Decimal>();
 const times = new WeakMap<Type, string>();
+const connectTimes = new WeakMap<Type, string | undefined>();
 
 /**
  * Remembers the logical type of a schema. By the specification, one that is not valid counts as none.
  * @internal
  */
-export function noteLogicalType(type: Type, { logicalType, precision, scale = 0 }: Record<string, unknown>): void {
+export function noteLogicalType(type: Type, attributes: Record<string, unknown>): void {
+  const { logicalType, precision, scale = 0 } = attributes;
+  connectTimes.set(type, CONNECT_TIMES.get(attributes["connect.name"]));
   if (logicalType === "decimal" && ["bytes", "fixed"].includes(type.typeName)) {
     const decimal = { precision, scale } as Decimal;
     const isValid = [precision, scale].every(Number.isInteger) && decimal.precision > 0;
@@ -40,6 +57,14 @@ export function hasAmbiguousDecimal(branches: Type[]): boolean {
 }
 
 /**
+ * Returns true if a union has more than one branch for numbers.
+ * @internal
+ */
+export function hasSeveralNumbers(branches: Type[]): boolean {
+  return branches.filter((one) => decimals.has(one) || NUMBERS.includes(one.typeName)).length > 1;
+}
+
+/**
  * Refuses a reader's type that would take the same bytes for another number or time.
  * @internal
  */
@@ -48,14 +73,20 @@ export function checkMeaning(writer: Type, reader: Type): void {
   const isSame =
     written && read
       ? written.scale === read.scale && written.precision <= read.precision
-      : !written && !read && (!times.has(writer) || !times.has(reader) || times.get(writer) === times.get(reader));
-  if (!isSame) throw new Error(`${describe(writer)} cannot be read as ${describe(reader)}`);
+      : !written && !read && (!timeOf(reader) || timeOf(writer) === timeOf(reader));
+  if (isSame) return;
+  const remedy = "read it with the writer's type, and convert it yourself";
+  throw new Error(`${describe(writer)} cannot be read as ${describe(reader)}; ${remedy}`);
+}
+
+function timeOf(type: Type): string | undefined {
+  return times.get(type) ?? connectTimes.get(type);
 }
 
 function describe(type: Type): string {
   const decimal = decimals.get(type);
   if (decimal) return `a decimal with precision ${decimal.precision} and scale ${decimal.scale}`;
-  return times.get(type) ?? type.typeName;
+  return timeOf(type) ?? type.typeName;
 }
 
 /**
@@ -134,6 +165,6 @@ function branchOf(branches: Type[], value: unknown): Type | undefined {
   if (Array.isArray(value)) return named("array");
   if (typeof value === "object" && !ArrayBuffer.isView(value)) return named("record", "error", "map");
   if (typeof value === "boolean") return undefined;
-  if (typeof value === "number" && named("int", "long", "float", "double")) return undefined;
+  if (typeof value === "number" && named(...NUMBERS)) return undefined;
   return branches.find((one) => decimals.has(one));
 }

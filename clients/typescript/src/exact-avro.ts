@@ -2,7 +2,7 @@
 
 import { isUtf8 } from "node:buffer";
 import type { Schema, Type } from "avsc";
-import { checkMeaning, hasAmbiguousDecimal, noteLogicalType } from "./avro-logical.js";
+import { checkMeaning, hasAmbiguousDecimal, hasSeveralNumbers, noteLogicalType } from "./avro-logical.js";
 import { byBytes } from "./schema-keys.js";
 
 /** The cursor of avsc. It moves past the end of a buffer that is too short. */
@@ -27,6 +27,11 @@ interface Resolving {
   _update(resolver: Resolver, writer: Type, options: object): void;
 }
 type ResolvingClass = new (schema?: unknown, options?: object) => Type & Resolving;
+/** The method with which a type validates a value. */
+interface Checking {
+  _check(value: unknown, flags: number, hook?: ErrorHook, path?: string[]): boolean;
+}
+type CheckingClass = new (schema: unknown, options: object) => Type & Checking;
 
 /** avsc would ignore logical types, and round an integer that becomes a float. */
 function keepingMeaning(base: unknown, unreadable: () => unknown): ResolvingClass {
@@ -46,12 +51,40 @@ function keepingMeaning(base: unknown, unreadable: () => unknown): ResolvingClas
   };
 }
 
+/** Returns the branch that has a writer's very type, or else its full name as an alias. */
+function ownBranch(branches: Type[], writer: Type): Type | undefined {
+  return (
+    branches.find((branch) => branch.branchName === writer.branchName) ??
+    branches.find((branch) => writer.name && branch.aliases?.includes(writer.name))
+  );
+}
+
+/** avsc would read the branches `sale.P` and `refund.P` of a writer's union as one type. */
+function separatingNamesakes(base: unknown): ResolvingClass {
+  const branchesOf = (type: Type): Type[] => (type as { types?: Type[] }).types ?? [type];
+  const shortName = (type: Type): string | undefined => type.name?.split(".").at(-1);
+  return class extends (base as ResolvingClass) {
+    override createResolver(writer: Type, options?: object): ReturnType<Type["createResolver"]> {
+      for (const [name, namesakes] of Map.groupBy(branchesOf(writer), shortName)) {
+        if (!name || namesakes.length === 1) continue;
+        const lost = namesakes.find((one) => !ownBranch(branchesOf(this), one));
+        if (!lost) continue;
+        throw new Error(
+          `the writer's union has several types with the short name of ${lost.name}; ` +
+            "give the reader a branch with that full name, or with it as an alias",
+        );
+      }
+      return super.createResolver(writer, options);
+    }
+  };
+}
+
 /** avsc would take the first branch that can read the writer's type, even if a later one has that very type. */
 function preferringSameBranch(base: unknown): ResolvingClass {
   return class extends (base as ResolvingClass) {
     declare readonly types: Type[];
     _update(resolver: Resolver, writer: Type, options: object): void {
-      const same = this.types.find((branch) => branch.branchName === writer.branchName);
+      const same = ownBranch(this.types, writer);
       // The union would hide the reason of a failure.
       same?.createResolver(writer, options);
       super._update.call(same ? { types: [same] } : this, resolver, writer, options);
@@ -122,11 +155,25 @@ export function exactTypes(avsc: typeof import("avsc"), unreadable: () => unknow
     ["string", Text],
     ["bytes", keeping(types.BytesType)],
   ]);
-  const Fixed = keeping(types.FixedType);
-  const Wrapped = preferringSameBranch(types.WrappedUnionType);
-  const Unwrapped = preferringSameBranch(types.UnwrappedUnionType);
+  const named = new Map<unknown, ResolvingClass>([
+    ["record", separatingNamesakes(types.RecordType)],
+    ["error", separatingNamesakes(types.RecordType)],
+    ["enum", separatingNamesakes(types.EnumType)],
+    ["fixed", separatingNamesakes(keeping(types.FixedType))],
+  ]);
+  const Wrapped = separatingNamesakes(preferringSameBranch(types.WrappedUnionType));
+  const Unwrapped = separatingNamesakes(preferringSameBranch(types.UnwrappedUnionType));
+  /** Writers would choose different branches for the same number. */
+  class KeyNumbers extends (types.WrappedUnionType as unknown as CheckingClass) {
+    override _check(value: unknown, flags: number, hook?: ErrorHook, path?: string[]): boolean {
+      if (typeof value === "object") return super._check(value, flags, hook, path);
+      hook?.(value, "given with its branch, as in { long: 5 }, because this union of a key has several numeric ones");
+      return false;
+    }
+  }
   const union = (schema: Schema[], options: object): Type => {
     const branches = schema.map((branch) => avsc.Type.forSchema(branch, options));
+    if (hasKeys && hasSeveralNumbers(branches)) return new KeyNumbers(branches, options);
     const isWrapped = avsc.Type.forSchema(branches as unknown as Schema).typeName === "union:wrapped";
     return new (isWrapped || hasAmbiguousDecimal(branches) ? Wrapped : Unwrapped)(branches, options);
   };
@@ -138,7 +185,8 @@ export function exactTypes(avsc: typeof import("avsc"), unreadable: () => unknow
     const attributes = schema as Record<string, unknown>;
     if (attributes.type === "map") return new (hasKeys ? SortedEntries : Entries)(schema as Schema, options);
     const Class = scalars.get(attributes.type);
-    const type = attributes.type === "fixed" ? new Fixed(schema, options) : Class && new Class();
+    const Named = named.get(attributes.type);
+    const type = Named ? new Named(schema, options) : Class && new Class();
     if (type) noteLogicalType(type, attributes);
     return type;
   };

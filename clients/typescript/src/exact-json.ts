@@ -2,7 +2,7 @@
 
 import { isUtf8 } from "node:buffer";
 import { types } from "node:util";
-import { isRoundedInteger, refuseOpaque } from "./exact-values.js";
+import { refuseOpaque } from "./exact-values.js";
 
 const LARGE_NUMBER = /(?:^|[\s:,[])-?(?:\d{16}|[\d.]+e\+?\d{3})/i;
 
@@ -30,14 +30,14 @@ function becomesNull(value: unknown, parent: Record<string, unknown>, key: strin
   return Array.isArray(parent) && ["undefined", "function", "symbol"].includes(typeof value);
 }
 
-/** Like `JSON.parse`, but a whole number that a `number` would change becomes a `bigint`. */
+/** Like `JSON.parse`, but an integer that is not safe becomes a `bigint`. */
 export function fromJson(payload: Buffer): unknown {
   if (!isUtf8(payload)) throw new Error("the JSON is not valid UTF-8");
   const text = payload.toString();
   // A reviver is slow, and most texts need none.
   if (!LARGE_NUMBER.test(text)) return JSON.parse(text);
   return JSON.parse(text, (key, value: unknown, { source = "" }) => {
-    if (isRoundedInteger(source)) return BigInt(source);
+    if (/^-?\d+$/.test(source) && !Number.isSafeInteger(value)) return BigInt(source);
     if (value === Infinity || value === -Infinity) throw new Error(`${key || "value"} is too large for a number`);
     return value;
   });

@@ -52,6 +52,16 @@ test("a union keeps the branch of a decimal", async () => {
   assert.equal(await roundTrip(["double", DECIMAL], "1"), "1.00");
 });
 
+test("a number in a key needs a clear branch", async () => {
+  const key = async (type, value) => (await avro(JSON.stringify(type), () => [], true))[0](value).toString("hex");
+  await assert.rejects(key(["long", "int"], 5), /with its branch/);
+  await assert.rejects(key(["long", DECIMAL], 5), /with its branch/);
+  assert.equal(await key(["long", "int"], { int: 5 }), "020a");
+  assert.equal(await key(["long", DECIMAL], { bytes: "0.05" }), "020205");
+  assert.equal(await key(["null", "long", "int"], null), "00");
+  assert.equal(await key(["string", "long"], 5), "020a");
+});
+
 test("a conversion reaches all parts, and leaves the caller's value as it is", async () => {
   const days = Object.freeze({ ["__proto__"]: Object.freeze([new Date("1970-01-02"), 2]) });
   const type = { type: "map", values: { type: "array", items: DATE } };

@@ -167,7 +167,8 @@ test("JSON values are exact, or refused", async () => {
   for (const a of [NaN, -Infinity, new Map([["x", 1]]), new Set([1]), [undefined], new Date(NaN), ...binary]) {
     await assert.rejects(encode(a), /INVALID_RECORD.*value.a/);
   }
-  const a = [9007199254740993n, -9007199254740993n, 1, 0.1 + 0.2, 2 ** 60, 1e300, '" 9007199254740993', "\ud800", null];
+  const large = [9007199254740993n, -9007199254740993n, 2n ** 60n, 1152921504606847000n];
+  const a = [...large, 1, 0.1 + 0.2, 2 ** 53 - 1, 1e300, '" 9007199254740993', "\ud800", null];
   const data = await encode(a);
   assert.match(String(data), /\[9007199254740993,/);
   assert.deepEqual(await decode(data), { a });

@@ -68,6 +68,8 @@ func TestAWriteThatWouldChangeAValueIsRefused(t *testing.T) {
 	expect(t, roundTrip[any](intMap, object{"\xff": 1}), "write a:")
 	expect(t, roundTrip[any](inner, object{"typo": 1}), "write a: typo:")
 	expect(t, roundTrip[any](`"null"`, 1), "write a:")
+	expect(t, roundTrip[any](`["null",`+intMap+`]`, object{}), "write a: an empty map")
+	expect(t, roundTrip[any](`["null",`+inner+`]`, object{}), "write a: an empty map")
 	expect(t, roundTrip[any](`"float"`, 1e300), "write")
 }
 
@@ -85,6 +87,8 @@ func TestValuesThatFitAreKept(t *testing.T) {
 	expect(t, roundTrip[object, any](`["null","int","long"]`, 5), "map[int:5]")
 	expect(t, roundTrip[any, any](`["null","int"]`, nil), "<nil>")
 	expect(t, roundTrip[any](`["null",`+inner+`]`, &object{"a": 1}), "map[I:map[a:1]]")
+	expect(t, roundTrip[any](`["null",`+intMap+`]`, object{"map": object{}}), "map[map:map[]]")
+	expect(t, roundTrip[any](`["null",`+intMap+`]`, object(nil)), "<nil>")
 	expect(t, roundTrip[struct{}](inner, object{}), "{}")
 	expect(t, roundTrip[any](decimal, big.NewRat(-128, 100)), "-32/25")
 	expect(t, roundTrip[any](fixed, big.NewRat(-3, 2)), "-3/2")

@@ -56,6 +56,9 @@ func (c comparison) union(schema *avro.UnionSchema, value reflect.Value) error {
 		value = value.Elem()
 	}
 	if value.Kind() == reflect.Map {
+		if c.isWrite && branch.Type() == avro.Null && !value.IsNil() && value.Len() == 0 {
+			return errors.New(`an empty map names no branch of its union; use nil for null, or name one, as in {"map": value}`)
+		}
 		value = member(value, branchName(branch))
 	}
 	return c.compare(branch, value)

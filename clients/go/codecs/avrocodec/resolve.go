@@ -34,12 +34,13 @@ func (r *resolution) value(out []byte, writer, reader avro.Schema) ([]byte, erro
 	}
 	defer func() { r.depth-- }()
 	writer, reader = dereference(writer), dereference(reader)
-	if union, ok := writer.(*avro.UnionSchema); ok {
+	writerUnion, isBranch := writer.(*avro.UnionSchema)
+	if isBranch {
 		index := r.input.ReadLong()
-		if index < 0 || index >= int64(len(union.Types())) {
+		if index < 0 || index >= int64(len(writerUnion.Types())) {
 			return nil, errors.New("unknown branch of a union")
 		}
-		writer = dereference(union.Types()[index])
+		writer = dereference(writerUnion.Types()[index])
 	}
 	if union, ok := reader.(*avro.UnionSchema); ok {
 		index := branchFor(writer, union)
@@ -50,6 +51,11 @@ func (r *resolution) value(out []byte, writer, reader avro.Schema) ([]byte, erro
 	}
 	if !matches(writer, reader) {
 		return nil, fmt.Errorf("%s cannot be read as %s", branchName(writer), branchName(reader))
+	}
+	if isBranch {
+		if err := checkNamesakes(writerUnion, writer, reader); err != nil {
+			return nil, err
+		}
 	}
 	if err := errors.Join(r.input.Error, checkMeaning(writer, reader)); err != nil {
 		return nil, err

@@ -4,11 +4,13 @@ import io
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
+from decimal import Decimal
 from typing import Any, Self
 
 from ._avro_scalars import DURATION, exact_scalar, read_duration
 
 _ENUM_DEFAULT = "thalweg-default"
+_NUMBERS = ("int", "long", "float", "double")
 
 
 class AvroCodec:
@@ -124,6 +126,8 @@ class AvroCodec:
             return name, self._exact(inner, next((one for one in branches if _name(one) == name), "null"), path)
         if len(branches) == 1:
             return _name(branches[0]), self._exact(value, branches[0], path)
+        if self._has_keys:
+            _check_key_number(value, branches, path)
         exact, refusals = {}, [f"{path} fits no branch of its union"]
         for one in branches:
             try:
@@ -164,6 +168,17 @@ def _with_own_duration(part: dict[str, Any]) -> dict[str, Any]:
 
 def _name(branch: Any) -> Any:
     return branch["name"] if branch["type"] in ("record", "error", "enum", "fixed") else branch["type"]
+
+
+def _check_key_number(value: object, branches: list[Any], path: str) -> None:
+    """Refuses a number for which writers could choose different branches."""
+    numeric = [_name(one) for one in branches if one["type"] in _NUMBERS or one.get("logicalType") == "decimal"]
+    if len(numeric) > 1 and isinstance(value, int | float | Decimal) and not isinstance(value, bool):
+        # After a ValueError, an outer union would take another branch.
+        raise TypeError(
+            f"{path}: the union has several numeric branches, so equal keys could get different bytes; "
+            f"name one, as in ({numeric[0]!r}, value)"
+        )
 
 
 def _keeps_type(branch: Any, value: object) -> bool:

@@ -10,14 +10,28 @@ import struct
 from collections.abc import Callable
 from contextlib import suppress
 from copy import deepcopy
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from ._avro import AvroCodec
 
 _HOOK = "thalweg-resolution"
-_HOOKED_KINDS = ("int", "long", "bytes", "string", "fixed", "record", "error")
+_NAMED_KINDS = ("fixed", "enum", "record", "error")
+_HOOKED_KINDS = ("int", "long", "bytes", "string", *_NAMED_KINDS)
 _TIMES = ("date", "time-", "timestamp-", "local-timestamp-")
+# Debezium and Kafka Connect can write a `connect.name` in place of a logical type.
+_CONNECT_TIMES = {
+    "io.debezium.time.Date": "date",
+    "io.debezium.time.Time": "time-millis",
+    "io.debezium.time.MicroTime": "time-micros",
+    "io.debezium.time.NanoTime": "time-nanos",
+    "io.debezium.time.Timestamp": "local-timestamp-millis",
+    "io.debezium.time.MicroTimestamp": "local-timestamp-micros",
+    "io.debezium.time.NanoTimestamp": "local-timestamp-nanos",
+    "org.apache.kafka.connect.data.Date": "date",
+    "org.apache.kafka.connect.data.Time": "time-millis",
+    "org.apache.kafka.connect.data.Timestamp": "timestamp-millis",
+}
 # This error of fastavro prints the writer's type with its hooks, and then the reader's type.
 _MISMATCH = re.compile(r"schema mismatch: (\w+|.*?[]}]) (?:is not|not found in) (.*)", re.IGNORECASE)
 
@@ -28,6 +42,8 @@ class _Hook:
 
     convert: Callable[[Any, Any, Any], object]
     original: Any
+    has_namesake: bool = False
+    """Whether it is a branch of a union in which another branch has the same short name."""
 
     def __repr__(self) -> str:
         # So a type in fastavro's error can be parsed again.
@@ -35,7 +51,7 @@ class _Hook:
 
 
 class Resolution:
-    """Reads the payloads of a writer's schema as values of a reader's schema. It changes the writer's codec."""
+    """Reads the payloads of a writer's schema as values of a reader's schema. It changes both codecs."""
 
     def __init__(self, fastavro: Any, writer: AvroCodec, reader: AvroCodec) -> None:
         self._logical_readers = fastavro.read.LOGICAL_READERS
@@ -45,6 +61,9 @@ class Resolution:
         self._defaults: dict[tuple[str, str], object] = {}
         for named in writer.named.values():
             self._hooked(named)
+        for named in reader.named.values():
+            for field in named.get("fields", ()):
+                self._prefer_exact_names(field["type"])
 
     def decode(self, payload: bytes) -> Any:
         """Returns the value of a payload."""
@@ -56,7 +75,7 @@ class Resolution:
     def _hooked(self, schema: Any) -> Any:
         """Adds the hook to a type and its parts."""
         if isinstance(schema, list):
-            return [self._hooked(branch) for branch in schema]
+            return self._marking_namesakes([self._hooked(branch) for branch in schema])
         if isinstance(schema, str):
             return self._hooked({"type": schema}) if schema in _HOOKED_KINDS else schema
         if _HOOK in schema:
@@ -69,6 +88,29 @@ class Resolution:
         for part in {"items", "values"} & schema.keys():
             schema[part] = self._hooked(schema[part])
         return schema
+
+    def _marking_namesakes(self, union: list[Any]) -> list[Any]:
+        """Marks copies of the branches, because their types can also be used outside this union."""
+        named = _named_branches(union, self._writer)
+        short_names = [branch["name"].rpartition(".")[2] for branch in named.values()]
+        for (index, branch), short_name in zip(named.items(), short_names, strict=True):
+            if short_names.count(short_name) > 1:
+                hook = self._hooked(branch)[_HOOK]
+                union[index] = {**branch, _HOOK: replace(hook, has_namesake=True)}
+        return union
+
+    def _prefer_exact_names(self, schema: Any) -> None:
+        """Drops the aliases that name another branch of a reader's union. fastavro would take the first of the two."""
+        if isinstance(schema, dict):
+            self._prefer_exact_names(schema.get("items") or schema.get("values"))
+        elif isinstance(schema, list):
+            for branch in schema:
+                self._prefer_exact_names(branch)
+            named = _named_branches(schema, self._reader)
+            names = {branch["name"] for branch in named.values()}
+            for index, branch in named.items():
+                if names & _full_aliases(branch):
+                    schema[index] = {**branch, "aliases": list(_full_aliases(branch) - names)}
 
     def _scalar(self, value: Any, writer: Any, reader: Any) -> object:
         _check_meaning(writer, reader)
@@ -105,7 +147,23 @@ class Resolution:
 
 def _call_hook(value: object, writer: Any, reader: Any) -> object:
     hook: _Hook = writer[_HOOK]
+    if hook.has_namesake and writer["name"] not in {reader["name"], *_full_aliases(reader)}:
+        raise ValueError(
+            f"the writer's union has several types with the short name of {writer['name']}; "
+            "give the reader a branch with that full name, or with it as an alias"
+        )
     return hook.convert(value, hook.original, reader if isinstance(reader, dict) else {"type": reader})
+
+
+def _named_branches(union: list[Any], codec: AvroCodec) -> dict[int, Any]:
+    """Returns the definitions of a union's records, enums and fixed types, by their index."""
+    branches = (codec.named.get(branch, {}) if isinstance(branch, str) else branch for branch in union)
+    return {index: branch for index, branch in enumerate(branches) if branch.get("type") in _NAMED_KINDS}
+
+
+def _full_aliases(named: Any) -> set[str]:
+    namespace, dot, _ = named["name"].rpartition(".")
+    return {alias if "." in alias else namespace + dot + alias for alias in named.get("aliases", ())}
 
 
 def _explained(error: str) -> str:
@@ -132,8 +190,9 @@ def _describe(schema: Any) -> str:
 def _check_meaning(writer: Any, reader: Any) -> None:
     """Refuses a reader's type that would take the same bytes for another number or time."""
     written, read = _meaning(writer), _meaning(reader)
-    if written != read and ((written and read) or "decimal" in written + read):
-        raise ValueError(f"{written or writer['type']} cannot be read as {read or reader['type']}")
+    if written != read and (read or "decimal" in written):
+        change = f"{written or writer['type']} cannot be read as {read or reader['type']}"
+        raise ValueError(f"{change}; read it with the writer's type, and convert it yourself")
     if "decimal" in read and reader["precision"] < writer["precision"]:
         raise ValueError(f"a decimal with precision {writer['precision']} cannot be read with a lower one")
 
@@ -142,4 +201,4 @@ def _meaning(schema: Any) -> str:
     logical = str(schema.get("logicalType", ""))
     if logical == "decimal" and schema["type"] in ("bytes", "fixed"):
         return f"a decimal with scale {schema.get('scale', 0)}"
-    return logical if logical.startswith(_TIMES) else ""
+    return logical if logical.startswith(_TIMES) else _CONNECT_TIMES.get(str(schema.get("connect.name")), "")
