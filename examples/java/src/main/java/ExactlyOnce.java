@@ -13,7 +13,9 @@ import dev.thalweg.v1.ProducerServiceGrpc;
 import dev.thalweg.v1.TransactionOutcome;
 import dev.thalweg.v1.TransactionServiceGrpc;
 
-/** Names the group, its member and the producer. */
+/** All instances share the group, so that only one of them processes each record. */
+final String group = System.getProperty("group", "billing");
+/** The member id and transactional id. Each instance has its own name, and keeps it after a restart. */
 final String name = System.getProperty("name", "billing");
 
 /** Writes a result for each record. A transaction has the results and the offsets of one poll. */
@@ -25,7 +27,7 @@ void main() throws IOException {
   var transactions = TransactionServiceGrpc.newBlockingStub(channel);
 
   var join = JoinRequest.newBuilder();
-  join.getOptionsBuilder().setGroupId(name).setMemberId(name)
+  join.getOptionsBuilder().setGroupId(group).setMemberId(name)
       .getSubscriptionBuilder().addTopics(System.getProperty("topic", "orders"));
   var cursor = groups.join(join.build()).getCursor();
   // This aborts the transaction that an earlier process with this name has left open.
@@ -35,7 +37,7 @@ void main() throws IOException {
   IO.println("ready");
 
   while (!shutdown.isRequested()) {
-    var poll = groups.poll(PollRequest.newBuilder().setGroupId(name).setMemberId(name).setCursor(cursor).build());
+    var poll = groups.poll(PollRequest.newBuilder().setGroupId(group).setMemberId(name).setCursor(cursor).build());
     cursor = poll.getCursor();
     if (poll.getPartitionsCount() == 0) {
       continue;
@@ -55,7 +57,7 @@ void main() throws IOException {
     }
     var offsets = AddOffsetsRequest.newBuilder().setTransactionalId(name).setProducerId(id).setProducerEpoch(epoch);
     offsets.getCommitBuilder()
-        .setGroupId(name).setMemberId(name).setMemberEpoch(poll.getMemberEpoch()).setCursor(cursor);
+        .setGroupId(group).setMemberId(name).setMemberEpoch(poll.getMemberEpoch()).setCursor(cursor);
     transactions.addOffsets(offsets.build());
     var next = transactions.endTransaction(EndTransactionRequest.newBuilder()
         .setTransactionalId(name).setProducerId(id).setProducerEpoch(epoch)
@@ -63,7 +65,7 @@ void main() throws IOException {
     id = next.getProducerId();
     epoch = next.getProducerEpoch();
   }
-  groups.leave(LeaveRequest.newBuilder().setGroupId(name).setMemberId(name).build());
+  groups.leave(LeaveRequest.newBuilder().setGroupId(group).setMemberId(name).build());
 }
 
 ProduceRequest.Builder results(PartitionData data) {
