@@ -18,7 +18,7 @@ use thalweg_cli_common::signals::stop_signal;
 use thalweg_cli_common::time::now;
 use thalweg_client::{
     Chunk, Client, Delivery, Header, Isolation, NewTopic, OffsetReset, Producer, ProducerConfig,
-    ProducerRecord, ReaderConfig, Start, message_id, proto,
+    ProducerRecord, ReaderConfig, Start, TopicChange, message_id, proto,
 };
 use thalweg_types::access::{Operation, Resource};
 use thalweg_types::batch::RecordView;
@@ -60,7 +60,7 @@ pub async fn run(global: &Global, args: CopyArgs) -> Result<(), CliError> {
     if !args.follow && !args.without_delayed {
         refuse_delayed_records(&source, &args.from).await?;
     }
-    let from = describe_source(&source, &args.from).await?;
+    let from = describe(&source, &args.from).await?;
     let dedup_window_ms = match args.without_message_ids {
         true => 0,
         false => setting(&source, &from, "dedup.window.ms").await?,
@@ -70,7 +70,6 @@ pub async fn run(global: &Global, args: CopyArgs) -> Result<(), CliError> {
         refuse_delayed_ids(&source, &args.from).await?;
     }
     let to = prepare_target(&from, &target, &args).await?;
-    refuse_mixed_moves(&from, &to)?;
     let max_message_bytes = setting(&target, &to, "max.message.bytes").await?;
     let mut config = ProducerConfig::default().check_timestamps(false);
     config.max_request_size = config.max_request_size.max(max_message_bytes);
@@ -85,7 +84,7 @@ pub async fn run(global: &Global, args: CopyArgs) -> Result<(), CliError> {
     };
     let copied = Arc::clone(&copy.copied);
     let result = tokio::select! {
-        result = copy_records(&source, &args, &copy) => result,
+        result = copy_records(&source, &target, &args, &copy) => result,
         stopped = stop_signal() => match args.follow {
             true => stopped,
             false => Err(CliError::failed("stopped before all records were copied")),
@@ -106,21 +105,43 @@ pub async fn run(global: &Global, args: CopyArgs) -> Result<(), CliError> {
     }
 }
 
-/// Fails if a compacted topic has grown, and the target would lose the order between the partitions of a moved key.
-fn refuse_mixed_moves(from: &proto::Topic, to: &proto::Topic) -> Result<(), CliError> {
-    let counts = from.configs.get(FORMER_COUNTS).map_or("", String::as_str);
-    let is_compacted = from.configs.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
-    let is_alike = from.partitions.len() == to.partitions.len()
-        && to.configs.get(FORMER_COUNTS) == from.configs.get(FORMER_COUNTS);
-    if counts.is_empty() || !is_compacted || is_alike {
+/// Whether the topic keeps the latest record of each key, so that tables accept it.
+fn keeps_keys(topic: &proto::Topic) -> bool {
+    let setting = |key: &str| topic.configs.get(key).map(String::as_str);
+    let is_compacted = setting("cleanup.policy").is_some_and(|policy| policy != "delete");
+    let has_no_limit = setting("retention.ms") == Some("-1")
+        && setting("retention.bytes").is_none_or(|bytes| bytes.starts_with('-'));
+    is_compacted || has_no_limit
+}
+
+/// Whether the target would lose the order between the partitions of a moved key, and that order matters. Partitions
+/// are copied in any order, so only a record's partition and timestamp can tell it.
+fn mixes_moves(from: &proto::Topic, to: &proto::Topic) -> bool {
+    let has_grown = from.configs.get(FORMER_COUNTS).is_some_and(|counts| !counts.is_empty());
+    let keeps_order = from.partitions.len() == to.partitions.len()
+        && to.configs.get(FORMER_COUNTS) == from.configs.get(FORMER_COUNTS)
+        && !has_broker_times(to);
+    has_grown && !keeps_order && (keeps_keys(from) || keeps_keys(to))
+}
+
+fn has_broker_times(topic: &proto::Topic) -> bool {
+    topic.configs.get("message.timestamp.type").is_some_and(|kind| kind == "LogAppendTime")
+}
+
+/// Fails if the topic `name`, with the partitions and settings of `to`, could keep an outdated value of a moved key.
+fn refuse_mixed_moves(from: &proto::Topic, to: &proto::Topic, name: &str) -> Result<(), CliError> {
+    if !mixes_moves(from, to) {
         return Ok(());
     }
     let error = CliError::failed(format_args!(
-        "{} has grown, so a key can have values in several partitions, and {} could keep an outdated one",
-        from.name, to.name
+        "{} has grown, so a key can have values in several partitions, and {name} could keep an outdated one",
+        from.name
     ));
+    let counts = from.configs.get(FORMER_COUNTS).map_or("", String::as_str);
+    let afterwards = if has_broker_times(from) { ", and set LogAppendTime after the copy" } else { "" };
     Err(error.with_hint(format!(
-        "copy to a topic with {} partitions and {FORMER_COUNTS}={counts}, or write the records of a table to the target",
+        "copy to an empty topic with {} partitions, {FORMER_COUNTS}={counts} and \
+         message.timestamp.type=CreateTime{afterwards}; or write the records of a table to the target",
         from.partitions.len()
     )))
 }
@@ -175,8 +196,8 @@ fn lacks_ids(kind: &str, topic: &str) -> CliError {
     )
 }
 
-async fn describe_source(source: &Client, topic: &str) -> Result<proto::Topic, CliError> {
-    let described = source.admin().describe_topics(&[topic.to_owned()]).await;
+async fn describe(client: &Client, topic: &str) -> Result<proto::Topic, CliError> {
+    let described = client.admin().describe_topics(&[topic.to_owned()]).await;
     let described = described.map_err(|error| refused(error, Some(topic)))?;
     described.into_iter().next().ok_or_else(|| CliError::failed(format_args!("topic {topic} does not exist")))
 }
@@ -197,8 +218,10 @@ async fn prepare_target(
         if !args.append {
             refuse_records(target, &to).await?;
         }
+        refuse_mixed_moves(from, &to, &args.to)?;
         return Ok(to);
     }
+    refuse_mixed_moves(from, from, &args.to)?;
     let topic = NewTopic {
         name: args.to.clone(),
         partitions: i32::try_from(from.partitions.len()).ok(),
@@ -243,7 +266,12 @@ async fn setting<T: FromStr>(client: &Client, topic: &proto::Topic, name: &str) 
     value.ok_or_else(|| CliError::failed(format_args!("the broker does not tell {name} of {}", topic.name)))
 }
 
-async fn copy_records(source: &Client, args: &CopyArgs, copy: &Copy) -> Result<(), CliError> {
+async fn copy_records(
+    source: &Client,
+    target: &Client,
+    args: &CopyArgs,
+    copy: &Copy,
+) -> Result<(), CliError> {
     // The copies belong to no transaction, so those of aborted records would count.
     let isolation = Isolation::ReadCommitted;
     let config = ReaderConfig::default().offset_reset(OffsetReset::Earliest).isolation(isolation);
@@ -266,6 +294,10 @@ async fn copy_records(source: &Client, args: &CopyArgs, copy: &Copy) -> Result<(
         let changes = reader.take_changes();
         if let Some(ends) = ends.as_mut().filter(|_| chunk.is_err() || !changes.is_empty()) {
             ends.follow(&reader, &changes);
+        }
+        if changes.iter().any(|change| matches!(change, TopicChange::PartitionsAdded { .. })) {
+            let from = describe(source, &args.from).await?;
+            refuse_mixed_moves(&from, &describe(target, &args.to).await?, &args.to)?;
         }
         print_changes(changes);
         warning.update(reader.last_failure());
@@ -404,5 +436,41 @@ fn not_copied(error: impl Display, code: Option<ErrorCode>) -> CliError {
         failed.with_hint("copy to a new topic, with --without-message-ids")
     } else {
         failed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GROWN: (&str, &str) = (FORMER_COUNTS, "2");
+    const COMPACT: (&str, &str) = ("cleanup.policy", "compact");
+    const FOR_EVER: (&str, &str) = ("retention.ms", "-1");
+    const BROKER_TIMES: (&str, &str) = ("message.timestamp.type", "LogAppendTime");
+
+    fn topic(partitions: usize, configs: &[(&str, &str)]) -> proto::Topic {
+        proto::Topic {
+            partitions: vec![Default::default(); partitions],
+            configs: configs.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect(),
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn moved_keys_need_their_order_if_tables_accept_either_topic() {
+        assert!(mixes_moves(&topic(3, &[GROWN, COMPACT]), &topic(3, &[])));
+        assert!(mixes_moves(&topic(3, &[GROWN, FOR_EVER]), &topic(1, &[])));
+        assert!(mixes_moves(&topic(3, &[GROWN]), &topic(4, &[GROWN, COMPACT])));
+        assert!(!mixes_moves(&topic(3, &[GROWN]), &topic(1, &[])));
+        assert!(!mixes_moves(&topic(3, &[COMPACT]), &topic(1, &[COMPACT, BROKER_TIMES])));
+    }
+
+    #[test]
+    fn moved_keys_need_their_timestamps() {
+        let stamping = topic(3, &[GROWN, COMPACT, BROKER_TIMES]);
+        let keeping = topic(3, &[GROWN, COMPACT]);
+        assert!(mixes_moves(&stamping, &stamping));
+        assert!(mixes_moves(&keeping, &stamping));
+        assert!(!mixes_moves(&stamping, &keeping));
     }
 }
