@@ -38,7 +38,9 @@ type Table struct {
 	isOpen  bool
 	topicID string
 	// The offsets below which all changes are visible. A problem empties them.
-	visible    map[int32]int64
+	visible map[int32]int64
+	// The first offsets. The keys of all earlier records are gone.
+	starts     map[int32]int64
 	caughtUpAt time.Time
 	problem    string
 	failure    *Error
@@ -144,7 +146,9 @@ func (t *Table) WaitFor(ctx context.Context, position Position) error {
 	if err != nil {
 		return err
 	}
-	return t.wait(ctx, func() bool { return t.topicID == target.topicID && hasReached(t.visible, target.ends) }).orNil()
+	return t.wait(ctx, func() bool {
+		return t.topicID == target.topicID && hasReached(t.starts, target.starts) && hasReached(t.visible, target.ends)
+	}).orNil()
 }
 
 // target returns the offsets to wait for, with the topic's id. The table may still have a deleted topic.
@@ -152,8 +156,17 @@ func (t *Table) target(ctx context.Context, position Position) (*bounds, *Error)
 	if position.Offset < 0 {
 		return t.client.lookUpPatiently(ctx, t.topic)
 	}
+	ends := map[int32]int64{position.Partition: position.Offset + 1}
+	found, err := t.client.lookUp(ctx, t.topic)
+	if err == nil {
+		return &bounds{topicID: found.topicID, starts: found.starts, ends: ends}, nil
+	}
+	if !err.Retriable || ctx.Err() != nil {
+		return nil, err
+	}
+	// Another partition may be offline, which must not hold up this wait.
 	known, err := t.client.metadata(ctx, t.client.timeout, t.topic)
-	return &bounds{topicID: known.GetTopicId(), ends: map[int32]int64{position.Partition: position.Offset + 1}}, err
+	return &bounds{topicID: known.GetTopicId(), ends: ends}, err
 }
 
 // Close stops following the topic, and frees the records. It does not wait for a running OnChange.

@@ -11,8 +11,10 @@ import (
 // The bytes that a record and a header count in a table beside their data.
 const tableRecordBytes, tableHeaderBytes = 256, 128
 
-const tableFullRemedy = "raise MaxBytes. If the topic has grown, deleted keys count too: to drop them, write all keys again, " +
-	"trim the earlier records, and then remove the setting former.partition.counts"
+const tableFullRemedy = "raise MaxBytes. Deleted keys count too, until compaction removes their tombstones. A topic that has grown keeps " +
+	"them: to drop them, write all keys again, trim the earlier records, and then remove the setting " +
+	"former.partition.counts. " +
+	"With cleanup.policy=compact, first set compact,delete together with retention.ms=-1 and retention.bytes=-1"
 
 // Change is a change of one key of a [Table].
 type Change struct {

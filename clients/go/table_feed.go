@@ -185,6 +185,9 @@ func (f *tableFeed) takeBounds(found *bounds) *Error {
 		if err := f.call(slices.Values(gone)); err != nil {
 			return err
 		}
+		if f.isServed {
+			f.table.update(func() { f.table.starts = found.starts })
+		}
 	}
 	return f.endRound()
 }
@@ -211,6 +214,7 @@ func (f *tableFeed) endRound() *Error {
 	f.failedLoads = 0
 	t.update(func() {
 		t.topicID, t.visible = f.progress.bounds.topicID, maps.Clone(f.progress.offsets)
+		t.starts = f.progress.bounds.starts
 		t.caughtUpAt, t.problem, t.isOpen = f.progress.completeAt, "", true
 	})
 	return nil

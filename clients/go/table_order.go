@@ -16,7 +16,8 @@ const (
 		"message.timestamp.type=LogAppendTime to let timestamps decide, also those that writers gave the existing records"
 	doubtDeleted          = "the key belongs to another partition, whose first records are deleted; write the key again"
 	doubtDeletedNoWitness = "the key may have been in another partition, whose first records are deleted; write all keys again, " +
-		"each to one partition, trim the earlier records, and then remove the setting former.partition.counts"
+		"each to one partition, trim the earlier records, and then remove the setting former.partition.counts. " +
+		"With cleanup.policy=compact, first set compact,delete together with retention.ms=-1 and retention.bytes=-1"
 )
 
 // tableOrder decides between the records that a key has in different partitions, and remembers the keys for which it

@@ -91,10 +91,11 @@ def table(trial: Trial) -> None:
     driver.wait_until("it has caught up", lambda: ask(driver, "list")["is_caught_up"])
 
     trial.cluster.run(f"topic trim {trial.name} --offset {position['offset']}")
-    driver.wait_until("it has dropped the trimmed keys", lambda: len(entries(ask(driver, "list"))) == 2)
-    # The callback comes after the change, and only a wait for a later write includes it.
+    expect_state(driver, ask(driver, "catch_up"), {"a": "4", "c": "1"}, "after a trim")
     [position] = put(writer, {"d": "1"})
-    expect_state(driver, wait_for_write(driver, position), {"a": "4", "c": "1", "d": "1"}, "after a trim")
+    expect(entries(wait_for_write(driver, position)).get("d"), "1", "the write after a trim")
+    trial.cluster.run(f"topic trim {trial.name} --offset {position['offset']}")
+    expect_state(driver, wait_for_write(driver, position), {"d": "1"}, "after a second trim")
 
     trial.cluster.run(f"topic delete {trial.name}")
     trial.create_topic(f"--partitions 2 {COMPACT},delete --config retention.ms=-1 --config retention.bytes=1GiB")
@@ -197,7 +198,10 @@ def table_failures(trial: Trial) -> None:
     put(writer, {"b": "x" * 6_000})
     for command in "catch_up", "list", "get":
         expect(ask(small, command, key=encode("a")).get("code"), "TABLE_FULL", f"{command} of a full table")
-    expect(trial.start("table", max_bytes=10_000).error()["code"], "TABLE_FULL", "a load above the limit")
+    refusal = trial.start("table", max_bytes=10_000).error()
+    expect(refusal["code"], "TABLE_FULL", "a load above the limit")
+    for words in "tombstones", "compact,delete together with retention.ms=-1":
+        expect(words in refusal["message"], True, f"the refusal names {words}")
     put(writer, {"a": "fail"})
     for command in "catch_up", "list", "get":
         expect(ask(failing, command, key=encode("a")).get("code"), "HANDLER_FAILED", f"{command} after a callback")

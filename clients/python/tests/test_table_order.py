@@ -98,7 +98,7 @@ class TableOrder(unittest.TestCase):
 
     def test_deleted_keys_fill_the_table_of_a_grown_topic_and_the_error_says_so(self) -> None:
         copy = Copy("t", 1000, Order("t", bounds([2, 4])))
-        with self.assertRaisesRegex(Error, "deleted keys count too"):
+        with self.assertRaisesRegex(Error, "Deleted keys count too"):
             copy.apply([Record("t", 0, at, 1, b"%d" % at, None, ()) for at in range(4)], None)
 
     def test_a_table_loads_again_when_writers_choose_the_timestamps_again(self) -> None:

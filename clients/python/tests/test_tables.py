@@ -68,3 +68,13 @@ class Tables(unittest.IsolatedAsyncioTestCase):
             loading.cancel()
             await ended.wait()
             self.assertTrue(loading.cancelled())
+
+    async def test_a_callback_cannot_wait_for_its_own_table(self) -> None:
+        async def wait(change: thalweg.Change) -> None:
+            if change.key == b"b":
+                await table.catch_up()
+
+        async with thalweg.aio.Client() as client:
+            table = await client.table(self.topic, on_change=wait)
+            with self.assertRaisesRegex(thalweg.Error, "cannot wait for its own table"):
+                await table.wait_for(self.producer.send("2", key="b").result())

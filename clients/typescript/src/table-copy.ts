@@ -12,8 +12,10 @@ const [RECORD_BYTES, HEADER_BYTES] = [256, 128];
 /** The most entries of a `Map`, with room for the deleted ones that it still counts. */
 const MAX_KEYS = 2 ** 23;
 const FULL_REMEDY =
-  "raise maxBytes. If the topic has grown, deleted keys count too: to drop them, write all keys again, trim the " +
-  "earlier records, and then remove the setting former.partition.counts";
+  "raise maxBytes. Deleted keys count too, until compaction removes their tombstones. A topic that has grown keeps " +
+  "them: to drop them, write all keys again, trim the earlier records, and then remove the setting " +
+  "former.partition.counts. " +
+  "With cleanup.policy=compact, first set compact,delete together with retention.ms=-1 and retention.bytes=-1";
 const NO_HEADERS: Header<string | null>[] = [];
 
 /** A change of one key of a table. */

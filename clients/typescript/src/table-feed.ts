@@ -40,6 +40,8 @@ export class Feed {
   topicId = "";
   /** The offsets below which all changes are visible. A problem empties them. */
   visible: Offsets = new Map();
+  /** The first offsets. The keys of all earlier records are gone. */
+  starts: Offsets = new Map();
   caughtUpAt = 0;
   problem: string | undefined;
   readonly #connection: Connection;
@@ -136,7 +138,11 @@ export class Feed {
     progress.noteBounds(bounds);
     if (!hasReached(before.starts, bounds.starts)) {
       const gone = held.dropBefore(bounds.starts);
-      if (held.entries === this.entries) await this.#call(gone);
+      if (held.entries === this.entries) {
+        await this.#call(gone);
+        this.starts = bounds.starts;
+        this.changed.notify();
+      }
     }
     await this.#endRound(pass);
   }
@@ -155,6 +161,7 @@ export class Feed {
     if (old !== held.entries) await this.#call(differences(old, held.entries));
     this.topicId = progress.bounds.topicId;
     this.visible = new Map(progress.offsets);
+    this.starts = progress.bounds.starts;
     this.caughtUpAt = caughtUpAt;
     this.problem = undefined;
     this.#failedLoads = 0;

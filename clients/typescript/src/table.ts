@@ -109,14 +109,13 @@ export class Table {
     const deadline = now() + (options.timeoutMs === undefined ? this.#connection.timeoutMs : timeoutMs);
     try {
       // The table may still have a deleted topic, so the wait needs the topic's id.
-      const { topicId, ends } =
+      const { topicId, starts, ends } =
         offset < 0
           ? await this.#lookUp(deadline, signal)
-          : {
-              topicId: (await metadata(this.#connection, this.#topic, deadline, { signal })).topicId,
-              ends: new Map([[partition, offset + 1]]),
-            };
-      await this.#wait(() => this.#feed.topicId === topicId && hasReached(this.#feed.visible, ends), deadline, signal);
+          : { ...(await this.#lookUpStarts(deadline, signal)), ends: new Map([[partition, offset + 1]]) };
+      const feed = this.#feed;
+      const holds = () => feed.topicId === topicId && hasReached(feed.starts, starts) && hasReached(feed.visible, ends);
+      await this.#wait(holds, deadline, signal);
     } catch (error) {
       throw signal?.aborted ? signal.reason : error;
     }
@@ -145,6 +144,17 @@ export class Table {
         if (!isRetriable(error) || hasCode(error, "UNKNOWN_TOPIC") || now() + backoff(failures) >= deadline)
           throw error;
       }
+    }
+  }
+
+  async #lookUpStarts(deadline: number, signal: AbortSignal | undefined): Promise<Pick<Bounds, "topicId" | "starts">> {
+    try {
+      return await lookUp(this.#connection, this.#topic, signal, deadline);
+    } catch (error) {
+      if (!isRetriable(error) || now() >= deadline) throw error;
+      // Another partition may be offline, which must not hold up the wait for one write.
+      const { topicId } = await metadata(this.#connection, this.#topic, deadline, { signal });
+      return { topicId, starts: new Map() };
     }
   }
 

@@ -11,8 +11,10 @@ DEFAULT_MAX_BYTES = 256 << 20
 # The bytes that a record and a header count beside their data.
 _RECORD_BYTES, _HEADER_BYTES = 256, 128
 _FULL_REMEDY = (
-    "raise max_bytes. If the topic has grown, deleted keys count too: to drop them, write all keys again, trim the "
-    "earlier records, and then remove the setting former.partition.counts"
+    "raise max_bytes. Deleted keys count too, until compaction removes their tombstones. A topic that has grown keeps "
+    "them: to drop them, write all keys again, trim the earlier records, and then remove the setting "
+    "former.partition.counts. "
+    "With cleanup.policy=compact, first set compact,delete together with retention.ms=-1 and retention.bytes=-1"
 )
 
 

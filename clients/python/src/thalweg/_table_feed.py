@@ -6,6 +6,7 @@ import threading
 import time
 import weakref
 from collections.abc import Callable, Iterable
+from typing import NamedTuple
 
 from . import _admin
 from ._connection import Connection, backoff
@@ -27,6 +28,14 @@ _LOOKUP_INTERVAL, _MAX_AGE = 2.0, 10.0
 _MAX_FAILED_LOADS = 3
 
 
+class _Target(NamedTuple):
+    """The offsets to wait for, with the topic's id. The table may still have a deleted topic."""
+
+    topic_id: str
+    starts: dict[int, int]
+    ends: dict[int, int]
+
+
 class Feed:
     """Reads a topic into a copy. If that copy may be wrong, it loads a new one, which then replaces it."""
 
@@ -41,6 +50,8 @@ class Feed:
         self._failed_loads = 0
         # The topic's id, and the offsets below which all changes are visible. A problem empties them.
         self._visible: tuple[str, dict[int, int]] = "", {}
+        # The first offsets. The keys of all earlier records are gone.
+        self._starts: dict[int, int] = {}
         self._caught_up_at = -math.inf
         self._problem: Exception | None = None
         self._failure: Error | None = None
@@ -76,18 +87,29 @@ class Feed:
         if getattr(position, "delay_id", None):
             raise Error("INVALID_REQUEST", "a delayed record has no offset yet, so a table cannot wait for it")
         deadline = deadline_in(self._connection.timeout if timeout is None else timeout)
-        topic_id, ends = self._retry(lambda: self._target(position, deadline), deadline)
-        if not self._wait(lambda: self._visible[0] == topic_id and has_reached(self._visible[1], ends), deadline):
+        target = self._retry(lambda: self._target(position, deadline), deadline)
+        if not self._wait(lambda: self._shows(target), deadline):
             cause = self._problem or "it is behind, or an open transaction hides records"
             raise Error("WAIT_TIMED_OUT", f"the table of {self._topic} lacks the records: {cause}", retriable=True)
 
-    def _target(self, position: Position | None, deadline: float) -> tuple[str, dict[int, int]]:
-        """Returns the offsets to wait for, with the topic's id. The table may still have a deleted topic."""
+    def _target(self, position: Position | None, deadline: float) -> _Target:
         if position is None or position.offset < 0:
             bounds = look_up(self._connection, self._topic, deadline)
-            return bounds.topic_id, bounds.ends
-        known = _admin.metadata(self._connection, self._topic, deadline)
-        return known.topic_id, {position.partition: position.offset + 1}
+            return _Target(bounds.topic_id, bounds.starts, bounds.ends)
+        ends = {position.partition: position.offset + 1}
+        try:
+            bounds = look_up(self._connection, self._topic, deadline)
+        except Error as error:
+            if not error.retriable or now() >= deadline:
+                raise
+            # Another partition may be offline, which must not hold up this wait.
+            return _Target(_admin.metadata(self._connection, self._topic, deadline).topic_id, {}, ends)
+        return _Target(bounds.topic_id, bounds.starts, ends)
+
+    def _shows(self, target: _Target) -> bool:
+        topic_id, visible = self._visible
+        has_offsets = has_reached(self._starts, target.starts) and has_reached(visible, target.ends)
+        return topic_id == target.topic_id and has_offsets
 
     def _retry[Result](self, call: Callable[[], Result], deadline: float) -> Result:
         failures = 0
@@ -203,6 +225,7 @@ class Feed:
             gone = held.drop_before(bounds.starts)
             if held is self._served:
                 self._call(gone)
+                self._show(progress, {})
         self._end_round(held, progress)
 
     def _end_round(self, held: Copy, progress: Progress) -> None:
@@ -230,6 +253,7 @@ class Feed:
     def _show(self, progress: Progress, offsets: dict[int, int]) -> None:
         with self._changed:
             self._visible = progress.bounds.topic_id, self._visible[1] | offsets
+            self._starts = progress.bounds.starts
             self._changed.notify_all()
 
     def _note_problem(self, problem: Exception) -> None:

@@ -18,7 +18,8 @@ _NO_WITNESS = (
 _DELETED = "the key belongs to another partition, whose first records are deleted; write the key again"
 _DELETED_NO_WITNESS = (
     "the key may have been in another partition, whose first records are deleted; write all keys again, each to one "
-    "partition, trim the earlier records, and then remove the setting former.partition.counts"
+    "partition, trim the earlier records, and then remove the setting former.partition.counts. "
+    "With cleanup.policy=compact, first set compact,delete together with retention.ms=-1 and retention.bytes=-1"
 )
 
 

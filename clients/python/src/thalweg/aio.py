@@ -576,12 +576,21 @@ class Worker:
 class Table(TableView):
     """See `thalweg.Table`. Reading it needs no `await`."""
 
+    def __init__(self, feed: Feed, calling: set[object]) -> None:
+        super().__init__(feed)
+        self._calling = calling
+
     async def catch_up(self, timeout: Timeout | None = None) -> None:
         """Waits until the table has all writes that were acknowledged before. See `thalweg.Table.catch_up`."""
-        await _in_thread(self._feed.wait_for, None, timeout)
+        await self._wait(None, timeout)
 
     async def wait_for(self, position: Position, timeout: Timeout | None = None) -> None:
         """Waits until the table has this write. See `thalweg.Table.wait_for`."""
+        await self._wait(position, timeout)
+
+    async def _wait(self, position: Position | None, timeout: Timeout | None) -> None:
+        if asyncio.current_task() in self._calling:
+            raise Error("INVALID_REQUEST", "on_change cannot wait for its own table")
         await _in_thread(self._feed.wait_for, position, timeout)
 
     async def close(self) -> None:
@@ -595,12 +604,17 @@ class Table(TableView):
         await self.close()
 
 
-def _calling_in_this_loop(on_change: Callable[[Change], object]) -> Notify:
-    """Returns a function with which a table's thread lets the running event loop handle changes."""
+def _calling_in_this_loop(on_change: Callable[[Change], object], calling: set[object]) -> Notify:
+    """Returns a function with which a table's thread lets the running event loop handle changes.
+
+    `calling` has the task that runs the callback.
+    """
     check_handler(on_change)
     loop = asyncio.get_running_loop()
 
     async def call(changes: Iterable[Change]) -> None:
+        calling.clear()
+        calling.add(asyncio.current_task())
         for count, change in enumerate(changes, 1):
             _check_awaited(await _awaited(on_change(change)))
             if count % _YIELD_EVERY == 0:
@@ -659,8 +673,10 @@ class Client:
         self, topic: str, *, on_change: Callable[[Change], object] | None = None, max_bytes: int = DEFAULT_MAX_BYTES
     ) -> Table:
         """Loads a table. See `thalweg.Client.table`. `on_change` runs in this event loop, and may be asynchronous."""
-        notify = _calling_in_this_loop(on_change) if on_change else None
-        return Table(await _in_line(Line(), partial(self._client._open_feed, topic, notify, max_bytes), Feed.close))
+        calling: set[object] = set()
+        notify = _calling_in_this_loop(on_change, calling) if on_change else None
+        feed = await _in_line(Line(), partial(self._client._open_feed, topic, notify, max_bytes), Feed.close)
+        return Table(feed, calling)
 
     async def encode(
         self, subject: str, value: object, schema: Schema | None = None, *, key: bool = False

@@ -9,9 +9,10 @@ use thalweg_types::{ErrorCode, Offset, TopicName, TopicPartition};
 pub enum TableError {
     /// The records need more than [`max_bytes`](super::TableConfig::max_bytes).
     #[error(
-        "the table of {topic} needs more than {max_bytes} bytes; raise max_bytes. If the topic has grown, deleted \
-         keys count too: to drop them, write all keys again, trim the earlier records, and then remove the setting \
-         former.partition.counts"
+        "the table of {topic} needs more than {max_bytes} bytes; raise max_bytes. Deleted keys count too, until \
+         compaction removes their tombstones. A topic that has grown keeps them: to drop them, write all keys again, \
+         trim the earlier records, and then remove the setting former.partition.counts. \
+         With cleanup.policy=compact, first set compact,delete together with retention.ms=-1 and retention.bytes=-1"
     )]
     Full {
         /// The topic.

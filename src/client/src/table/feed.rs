@@ -32,6 +32,8 @@ pub(super) struct Status {
     pub(super) topic_id: Option<TopicId>,
     /// The offsets below which all changes are visible. A problem empties them.
     pub(super) visible: Offsets,
+    /// The first offsets. The keys of all earlier records are gone.
+    pub(super) starts: Offsets,
     pub(super) caught_up_at: Option<SystemTime>,
     pub(super) problem: Option<String>,
     pub(super) failure: Option<TableError>,
@@ -202,6 +204,7 @@ impl Feed {
         let gone = if has_deletions { pass.copy.drop_before(starts) } else { Vec::new() };
         if pass.is_served {
             self.call(gone).await?;
+            self.status.send_modify(|status| status.starts.clone_from(&pass.progress.bounds.starts));
         }
         Ok(())
     }
@@ -265,6 +268,7 @@ impl Feed {
         self.status.send_modify(|status| {
             status.topic_id = Some(pass.progress.bounds.topic_id);
             status.visible.clone_from(&pass.progress.offsets);
+            status.starts.clone_from(&pass.progress.bounds.starts);
             (status.caught_up_at, status.problem) = (Some(caught_up_at), None);
         });
         Ok(())

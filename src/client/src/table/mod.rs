@@ -137,7 +137,7 @@ impl Table {
         let deadline = Instant::now() + self.client.config().request_timeout;
         self.read(|_| ())?;
         let bounds = look_up_patiently(&self.client, &self.topic).await?;
-        self.reach(bounds.topic_id, &bounds.ends, deadline).await
+        self.reach(bounds.topic_id, &bounds.starts, &bounds.ends, deadline).await
     }
 
     /// Waits until the table has this write. The time limit is that of [`catch_up`](Self::catch_up).
@@ -152,13 +152,31 @@ impl Table {
         let deadline = Instant::now() + self.client.config().request_timeout;
         self.read(|_| ())?;
         // The table may still have a deleted topic.
-        let (topic_id, _) = describe(&self.client, self.topic.as_str()).await?;
-        self.reach(topic_id, &Offsets::from([(written.partition, written.offset.advance(1))]), deadline).await
+        let (topic_id, starts) = match look_up(&self.client, self.topic.as_str()).await {
+            Ok(bounds) => (bounds.topic_id, bounds.starts),
+            // Another partition may be offline, which must not hold up this wait.
+            Err(error) if error.retriable() && Instant::now() < deadline => {
+                let (topic_id, _) = describe(&self.client, self.topic.as_str()).await?;
+                (topic_id, Offsets::new())
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let ends = Offsets::from([(written.partition, written.offset.advance(1))]);
+        self.reach(topic_id, &starts, &ends, deadline).await
     }
 
-    async fn reach(&self, topic_id: TopicId, ends: &Offsets, deadline: Instant) -> Result<(), TableError> {
-        let reached =
-            self.wait(|status| status.topic_id == Some(topic_id) && has_reached(&status.visible, ends));
+    async fn reach(
+        &self,
+        topic_id: TopicId,
+        starts: &Offsets,
+        ends: &Offsets,
+        deadline: Instant,
+    ) -> Result<(), TableError> {
+        let reached = self.wait(|status| {
+            status.topic_id == Some(topic_id)
+                && has_reached(&status.starts, starts)
+                && has_reached(&status.visible, ends)
+        });
         timeout_at(deadline, reached).await.unwrap_or_else(|_| {
             let problem = self.status.borrow().problem.clone();
             let cause =

@@ -20,7 +20,8 @@ const DELETED: &str =
     "the key belongs to another partition, whose first records are deleted; write the key again";
 const DELETED_NO_WITNESS: &str = "the key may have been in another partition, whose first records are deleted; \
     write all keys again, each to one partition, trim the earlier records, and then remove the setting \
-    former.partition.counts";
+    former.partition.counts. \
+    With cleanup.policy=compact, first set compact,delete together with retention.ms=-1 and retention.bytes=-1";
 
 /// A record of an undecided key.
 struct Doubt {
