@@ -20,6 +20,8 @@ type fetched struct {
 	records     []Record
 	// The gaps whose records the object store has lost.
 	lost []*pb.SkippedRecords
+	// The leader epoch of the records, or -1 if it is not known.
+	epoch int32
 }
 
 // refusal tells why a partition was not read.
@@ -77,8 +79,12 @@ func (f *fetcher) fetch(ctx context.Context, maxWaitMs uint32) (chunks []fetched
 			waiting = append(waiting, position)
 			continue
 		}
-		chunks = append(chunks, fetched{position.Partition, position.Offset, data.NextOffset, decode(data), data.Lost})
+		chunk := fetched{position.Partition, position.Offset, data.NextOffset, decode(data), data.Lost, -1}
 		position.Offset, position.LastLeaderEpoch = data.NextOffset, cmp.Or(data.LastLeaderEpoch, position.LastLeaderEpoch)
+		if position.LastLeaderEpoch != nil {
+			chunk.epoch = *position.LastLeaderEpoch
+		}
+		chunks = append(chunks, chunk)
 		served = append(served, position)
 	}
 	f.positions = append(waiting, served...)

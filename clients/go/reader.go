@@ -20,33 +20,6 @@ type Start struct {
 	isOffset bool
 	// The offset, or the time in milliseconds.
 	value int64
-	// The pointer keeps Start comparable.
-	bookmark *Bookmark
-}
-
-// Bookmark is where a read without a group resumes.
-type Bookmark struct {
-	// TopicID is the [Topic.ID] when the first offset was read. The read fails if the topic has another id.
-	TopicID string
-	// Offsets has the next offset of each partition. The other partitions start at their first record.
-	Offsets map[int32]int64
-}
-
-// check refuses a bookmark that does not belong to the topic.
-func (b *Bookmark) check(topic *pb.Topic) *Error {
-	if b == nil {
-		return nil
-	}
-	if b.TopicID != topic.TopicId {
-		text := "the bookmark is not from the present topic " + topic.Name + ", which may have been created again; start with a new one"
-		return &Error{Code: "OFFSET_OUT_OF_RANGE", Message: text}
-	}
-	for index := range b.Offsets {
-		if index < 0 || int(index) >= len(topic.Partitions) {
-			return &Error{Code: "UNKNOWN_PARTITION", Message: fmt.Sprintf("the bookmark names %s-%d, which does not exist", topic.Name, index)}
-		}
-	}
-	return nil
 }
 
 // AtLatest starts at the end.
@@ -54,12 +27,6 @@ func AtLatest() Start { return Start{spec: pb.OffsetSpec_OFFSET_SPEC_LATEST} }
 
 // AtOffset starts at an offset.
 func AtOffset(offset int64) Start { return Start{isOffset: true, value: offset} }
-
-// AtBookmark resumes a read.
-func AtBookmark(bookmark Bookmark) Start {
-	bookmark.Offsets = maps.Clone(bookmark.Offsets)
-	return Start{bookmark: &bookmark}
-}
 
 // AtTime starts at the first record with this time or a later one.
 func AtTime(t time.Time) Start {
@@ -76,6 +43,9 @@ func (s Start) check() *Error {
 // ReadOptions are the options of [Client.Read].
 type ReadOptions struct {
 	Start Start
+	// Bookmark is where the read resumes. If it is empty, the read begins at Start. The read moves it past each record
+	// that the loop receives.
+	Bookmark *Bookmark
 	// Partitions are the partitions to read. Default: all, including those that are added later.
 	Partitions []int32
 	// UntilEnd stops at the end that the topic has when reading begins. Default: wait for new records.
@@ -96,10 +66,10 @@ func (c *Client) Read(ctx context.Context, topic string, options *ReadOptions) i
 		r.fetcher = fetcher{client: c, topic: topic, readUncommitted: r.options.ReadUncommitted, filter: r.options.Filter}
 		err := r.begin(ctx)
 		for err == nil && len(r.positions) > 0 {
-			var records []Record
-			records, err = r.poll(ctx)
-			for at := range records {
-				if !yield(&records[at], nil) {
+			var chunks []fetched
+			chunks, err = r.poll(ctx)
+			for _, chunk := range chunks {
+				if !r.deliver(chunk, yield) {
 					return
 				}
 			}
@@ -118,6 +88,27 @@ type reader struct {
 	outage     outage
 	ends       map[int32]int64
 	lookedUpAt time.Time
+	// The leader epochs of the latest lookup of offsets.
+	epochs map[int32]int32
+	// The partitions whose stored epoch no fetch has checked yet.
+	unchecked map[int32]bool
+}
+
+// deliver yields the records of a chunk, and moves the bookmark. It returns false if the loop has ended.
+func (r *reader) deliver(chunk fetched, yield func(*Record, error) bool) bool {
+	bookmark := r.options.Bookmark
+	if bookmark != nil && len(chunk.records) == 0 {
+		bookmark.advance(chunk, 0)
+	}
+	for at := range chunk.records {
+		if bookmark != nil {
+			bookmark.advance(chunk, at+1)
+		}
+		if !yield(&chunk.records[at], nil) {
+			return false
+		}
+	}
+	return true
 }
 
 func (r *reader) begin(ctx context.Context) *Error {
@@ -128,7 +119,8 @@ func (r *reader) begin(ctx context.Context) *Error {
 	if err != nil {
 		return err
 	}
-	if err := r.options.Start.bookmark.check(known); err != nil {
+	bookmark := r.options.Bookmark
+	if err := bookmark.check(known); err != nil {
 		return err
 	}
 	r.topicID, r.lookedUpAt = idBytes(known.TopicId), r.client.clock.now()
@@ -142,17 +134,22 @@ func (r *reader) begin(ctx context.Context) *Error {
 		return err
 	}
 	start := r.options.Start
+	if !bookmark.isEmpty() {
+		start = AtOffset(0)
+	}
+	r.unchecked = map[int32]bool{}
 	firsts, err := r.offsets(ctx, start, false, partitions...)
 	if err != nil {
 		return err
 	}
 	for _, index := range partitions {
 		offset := firsts[index]
-		wanted, isGiven := orZero(start.bookmark).Offsets[index]
 		if start.isOffset {
-			wanted, isGiven = start.value, true
-		}
-		if isGiven {
+			wanted := start.value
+			if !bookmark.isEmpty() {
+				wanted = bookmark.Offsets[index]
+				r.unchecked[index] = true
+			}
 			if wanted < offset || (r.options.UntilEnd && wanted > r.ends[index]) {
 				text := fmt.Sprintf("%s-%d has the offsets %d to %d, not %d", r.topic, index, offset, r.ends[index], wanted)
 				return &Error{Code: "OFFSET_OUT_OF_RANGE", Message: text}
@@ -162,6 +159,9 @@ func (r *reader) begin(ctx context.Context) *Error {
 			offset = r.ends[index]
 		}
 		r.add(index, offset)
+	}
+	if bookmark != nil {
+		bookmark.complete(known.TopicId, r.positions, r.epochs)
 	}
 	r.positions = slices.DeleteFunc(r.positions, r.hasEnded)
 	return nil
@@ -189,7 +189,7 @@ func (r *reader) stableEnds(ctx context.Context, partitions []int32) (map[int32]
 }
 
 func (r *reader) hasEnded(position *pb.FetchPartition) bool {
-	return r.options.UntilEnd && position.Offset >= r.ends[position.Partition]
+	return r.options.UntilEnd && position.Offset >= r.ends[position.Partition] && !r.unchecked[position.Partition]
 }
 
 // offsets looks a start up. For a start at an offset, it returns the first offsets. With acknowledged, the end
@@ -207,9 +207,11 @@ func (r *reader) offsets(ctx context.Context, start Start, acknowledged bool, pa
 		var answer pb.ListOffsetsResponse
 		err := r.client.call(ctx, r.client.timeout, pb.ConsumerService_ListOffsets_FullMethodName, request, &answer)
 		offsets := map[int32]int64{}
+		r.epochs = map[int32]int32{}
 		for _, result := range answer.Results {
 			err = cmp.Or(err, fromField(result.Error))
 			offsets[result.Partition] = result.Offset
+			r.epochs[result.Partition] = result.LeaderEpoch
 			if acknowledged {
 				offsets[result.Partition] = max(result.Offset, result.GetAcknowledgedEndOffset())
 			}
@@ -221,15 +223,28 @@ func (r *reader) offsets(ctx context.Context, start Start, acknowledged bool, pa
 }
 
 // poll returns the next records, or none after a second.
-func (r *reader) poll(ctx context.Context) (records []Record, err *Error) {
+func (r *reader) poll(ctx context.Context) ([]fetched, *Error) {
 	r.addNewPartitions(ctx)
-	chunks, refusals := r.fetch(ctx, 1000)
+	maxWaitMs := uint32(1000)
+	if len(r.unchecked) > 0 {
+		maxWaitMs = 0
+	}
+	chunks, refusals := r.fetch(ctx, maxWaitMs)
+	maps.DeleteFunc(r.unchecked, func(index int32, _ bool) bool {
+		return !slices.ContainsFunc(refusals, func(one refusal) bool { return one.position.Partition == index })
+	})
 	isLate := func(one Record) bool { return r.options.UntilEnd && one.Offset >= r.ends[one.Partition] }
-	for _, one := range chunks {
-		for _, gap := range one.lost {
-			warnSkipped(r.client.log, place{r.topic, one.partition}, gap.FirstOffset, gap.NextOffset)
+	hasRecords := false
+	for at := range chunks {
+		chunk := &chunks[at]
+		for _, gap := range chunk.lost {
+			warnSkipped(r.client.log, place{r.topic, chunk.partition}, gap.FirstOffset, gap.NextOffset)
 		}
-		records = append(records, slices.DeleteFunc(one.records, isLate)...)
+		if late := slices.IndexFunc(chunk.records, isLate); late >= 0 {
+			chunk.next = chunk.records[late].Offset
+			chunk.records = chunk.records[:late]
+		}
+		hasRecords = hasRecords || len(chunk.records) > 0
 	}
 	var failures []*Error
 	for _, one := range refusals {
@@ -238,7 +253,7 @@ func (r *reader) poll(ctx context.Context) (records []Record, err *Error) {
 		}
 	}
 	r.positions = slices.DeleteFunc(r.positions, r.hasEnded)
-	return records, r.outage.endure(ctx, failures, len(records) > 0)
+	return chunks, r.outage.endure(ctx, failures, hasRecords)
 }
 
 func (r *reader) addNewPartitions(ctx context.Context) {

@@ -6,8 +6,8 @@ use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use thalweg_client::{
-    ConsumerRecord, Offset, PartitionId, ReaderConfig, RecordMetadata, Table, TableChange, TableConfig,
-    TableError, Timestamp, TopicName,
+    Bookmark, ConsumerRecord, LeaderEpoch, Offset, PartitionId, ReaderConfig, RecordMetadata, Table,
+    TableChange, TableConfig, TableError, Timestamp, TopicName,
 };
 
 impl From<TableError> for Failure {
@@ -46,11 +46,11 @@ impl Driver {
         let offsets = self.job["offsets"].as_object().expect("offsets").iter().map(|(partition, offset)| {
             (
                 PartitionId(partition.parse().expect("a partition")),
-                Offset(offset.as_i64().expect("an offset")),
+                (Offset(offset.as_i64().expect("an offset")), LeaderEpoch::NONE),
             )
         });
         let topic_id = self.text("topic_id").parse().expect("a topic's id");
-        reader.assign_bookmark(topic, topic_id, &offsets.collect()).await?;
+        reader.assign_bookmark(topic, &Bookmark { topic_id, positions: offsets.collect() }).await?;
         loop {
             let chunk = reader.next().await?;
             let read = chunk.for_each_record(&mut Vec::new(), |record| {

@@ -288,6 +288,11 @@ def long_outage(trial: Trial) -> None:
 
     expect_refusal({3: 0}, "UNKNOWN_PARTITION")
     expect_refusal({0: 9}, "OFFSET_OUT_OF_RANGE")
+    if trial.library != "rust":
+        # The restarts have ended the epoch 0 at offset 2, so this record replaces one that the bookmark has passed.
+        trial.cluster.run(f"produce {log} --partition 0", "0c\n")
+        replaced = trial.start("read", topic=log, bookmark={"topic_id": log_id, "offsets": {0: 3}, "epochs": {0: 0}})
+        expect(replaced.error()["code"], "OFFSET_OUT_OF_RANGE", "resuming after replaced records")
     trial.cluster.run(f"topic delete {log}")
     trial.create_topic("--partitions 1", "-log")
     trial.cluster.run(f"produce {log}", "a\nb\n")

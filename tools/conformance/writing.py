@@ -210,17 +210,28 @@ def recreated_topic(trial: Trial) -> None:
 
 
 def reader(trial: Trial) -> None:
-    """A reader starts at an offset or at a time, and omits aborted transactions."""
+    """A reader starts at an offset, a time or a bookmark, and omits aborted transactions."""
     trial.create_topic()
     now = round(time.time() * 1000)
     trial.produce(message(str(number), timestamp_ms=now + number * 1000) for number in range(4))
     trial.start("transactions").finish()
     wait_for("the commit is visible", lambda: "committed" in trial.stored())
-    expect(trial.start("read", offset=3).finish().values("record"), ["3", "committed"], "from an offset")
+    first = trial.start("read", offset=3, bookmark={}).finish()
+    expect(first.values("record"), ["3", "committed"], "from an offset")
     expect(trial.start("read", time_ms=now + 1500).finish().values("record"), ["2", "3", "committed"], "from a time")
-    expect(trial.start("read", time_ms=now + 10**9).finish().values("record"), [], "from a later time")
+    idle = trial.start("read", time_ms=now + 10**9, bookmark={}).finish()
+    expect(idle.values("record"), [], "from a later time")
     trial.cluster.run(f"topic trim {trial.name} --offset 2")
     expect(trial.start("read", offset=1).error()["code"], "OFFSET_OUT_OF_RANGE", "from a deleted offset")
+    # The Rust SDK has bookmarks between chunks, and its driver takes none.
+    if trial.library != "rust":
+        in_between, _, at_end = (event["bookmark"] for event in first.events("bookmark"))
+        expect([event["bookmark"] for event in idle.events("bookmark")], [at_end], "the bookmark without records")
+        expect(trial.start("read", bookmark=in_between).finish().values("record"), ["committed"], "from a bookmark")
+        # The bookmark is past the marker of the transaction, so this deletes nothing that it has not seen.
+        trial.cluster.run(f"topic trim {trial.name} --all")
+        expect(trial.start("read", offset=0, bookmark=at_end).finish().values("record"), [], "after a trim")
+        expect(trial.start("read", bookmark=in_between).error()["code"], "OFFSET_OUT_OF_RANGE", "after missed records")
 
 
 def open_transaction(trial: Trial) -> None:

@@ -168,10 +168,12 @@ async def commands(client):
 async def read(client):
     async for record in client.read(topic, **events.read_options()):
         emit_record("record", record)
+        events.emit_bookmark()
+    events.emit_bookmark()
 
 
 async def resume(client):
-    async for record in client.read(topic, start=thalweg.Bookmark(job["topic_id"], job["offsets"])):
+    async for record in client.read(topic, bookmark=options("topic_id", "offsets")):
         emit_record("record", record)
 
 

@@ -288,7 +288,13 @@ def export_spans():
 
 def read_options():
     start = datetime.fromtimestamp(job["time_ms"] / 1000, UTC) if "time_ms" in job else job.get("offset")
-    return {"start": "earliest" if start is None else start, "until_end": True, "filter": job.get("filter", "")}
+    always = {"start": "earliest" if start is None else start, "until_end": True, "filter": job.get("filter", "")}
+    return always | options("bookmark")
+
+
+def emit_bookmark():
+    if "bookmark" in job:
+        emit("bookmark", bookmark=job["bookmark"])
 
 
 QUEUE_SETTINGS = {"share.delivery.count.limit": "7", "share.retry.backoff.ms": None}

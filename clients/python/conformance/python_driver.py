@@ -167,10 +167,12 @@ def commands(client):
 def read(client):
     for record in client.read(topic, **events.read_options()):
         emit_record("record", record)
+        events.emit_bookmark()
+    events.emit_bookmark()
 
 
 def resume(client):
-    for record in client.read(topic, start=thalweg.Bookmark(job["topic_id"], job["offsets"])):
+    for record in client.read(topic, bookmark=options("topic_id", "offsets")):
         emit_record("record", record)
 
 

@@ -311,13 +311,18 @@ const jobs = {
 
   async read() {
     const start = job.time_ms ? new Date(job.time_ms) : job.offset;
-    const options = { start, untilEnd: true, filter: job.filter };
-    for await (const record of client.read(topic, options)) emitRecord("record", record);
+    const options = { start, untilEnd: true, filter: job.filter, bookmark: job.bookmark };
+    const emitBookmark = () => job.bookmark && emit("bookmark", { bookmark: job.bookmark });
+    for await (const record of client.read(topic, options)) {
+      emitRecord("record", record);
+      emitBookmark();
+    }
+    emitBookmark();
   },
 
   async resume() {
-    const start = { topicId: job.topic_id, offsets: job.offsets };
-    for await (const record of client.read(topic, { start })) emitRecord("record", record);
+    const bookmark = { topic_id: job.topic_id, offsets: job.offsets };
+    for await (const record of client.read(topic, { bookmark })) emitRecord("record", record);
   },
 
   table: () => runTable(client, job, emit),

@@ -22,6 +22,8 @@ export interface Chunk {
   records: ConsumerRecord[];
   /** The gaps whose records the object store has lost. */
   lost: SkippedRecords[];
+  /** The leader epoch of the records, if it is known. */
+  epoch?: number | undefined;
 }
 
 interface FetchOptions {
@@ -81,9 +83,9 @@ export class Fetcher {
       }
       const position = this.positions.get(partition) as FetchPartition;
       const [first, next] = [Number(position.offset), Number(data.nextOffset)];
-      chunks.push({ partition, first, next, records: decode(data), lost });
       position.offset = data.nextOffset;
       position.lastLeaderEpoch = data.lastLeaderEpoch ?? position.lastLeaderEpoch;
+      chunks.push({ partition, first, next, records: decode(data), lost, epoch: position.lastLeaderEpoch });
       // The next answer serves the other partitions first.
       this.positions.delete(partition);
       this.positions.set(partition, position);

@@ -5,6 +5,7 @@
  */
 
 export type { GrowOptions, Partition, PartitionLag, Start, Topic, TopicOptions } from "./admin.js";
+export type { Bookmark } from "./bookmark.js";
 export { Client } from "./client.js";
 export type { ClientOptions, Logger } from "./connection.js";
 export type { Consumer } from "./consumer.js";
@@ -17,7 +18,7 @@ export type { PartitionsCallback } from "./member.js";
 export { partitionForKey } from "./partitioner.js";
 export type { DeliveryCallback, Producer, SendAllOptions } from "./producer.js";
 export type { Queue, QueuePartition, QueueTenant } from "./queues.js";
-export type { Bookmark, ReadOptions } from "./reader.js";
+export type { ReadOptions } from "./reader.js";
 export type { ConsumerRecord, Data, Header, Job, Message, Position, TopicPartition } from "./record.js";
 export type { BatchOptions, RunOptions } from "./run.js";
 export type { Schema, SchemaReference } from "./schemas.js";

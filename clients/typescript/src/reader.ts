@@ -1,9 +1,8 @@
-import { types } from "node:util";
 import { METADATA_AGE_MS, metadata, parseStart, type Start } from "./admin.js";
+import { advance, type Bookmark, checked } from "./bookmark.js";
 import type { Connection } from "./connection.js";
 import { asThalwegError, fromField, ThalwegError } from "./error.js";
-import { Fetcher, Outage } from "./fetcher.js";
-import type { Topic } from "./gen/thalweg/v1/admin_pb.js";
+import { type Chunk, Fetcher, Outage } from "./fetcher.js";
 import { ConsumerService, type ListOffsetsResult, OffsetSpec } from "./gen/thalweg/v1/consumer_pb.js";
 import { skipped } from "./member.js";
 import { parse, toNumber } from "./options.js";
@@ -12,18 +11,15 @@ import { now, sleep } from "./waiting.js";
 
 const RETRY_PAUSE_MS = 200;
 
-/** Where a read without a group resumes. */
-export interface Bookmark {
-  /** The `id` of the topic when the first offset was read. The read fails if the topic has another id. */
-  topicId: string;
-  /** The next offset of each partition. The other partitions start at their first record. */
-  offsets: Record<number, number>;
-}
-
 /** Options for reading without a group. */
 export interface ReadOptions {
-  /** Where to start in each partition: at one of its ends, at an offset, a time or a bookmark. Default: earliest. */
-  start?: Start | Bookmark;
+  /** Where to start in each partition: at one of its ends, at an offset or at a time. Default: earliest. */
+  start?: Start;
+  /**
+   * The read resumes here, or at `start` if the bookmark is empty. It moves the bookmark past each record that the loop
+   * receives.
+   */
+  bookmark?: Bookmark;
   /** The partitions to read. Default: all, including those that are added later. */
   partitions?: readonly number[];
   /**
@@ -48,18 +44,26 @@ export class Reader {
   #topicId: Uint8Array = new Uint8Array();
   #ends = new Map<number, bigint>();
   #lookedUpAt = now();
+  #bookmark: Required<Bookmark> | undefined;
+  /** The leader epochs of the latest lookup of offsets. */
+  #epochs = new Map<number, number>();
+  /** The partitions whose stored epoch no fetch has checked yet. */
+  #unchecked = new Set<number>();
 
   constructor(connection: Connection, topic: string, options: ReadOptions) {
     this.#connection = connection;
     this.#topic = topic;
     this.#options = parse(options, {
       start: "any",
+      bookmark: "any",
       partitions: "any",
       untilEnd: "boolean",
       readUncommitted: "boolean",
       filter: "string",
       signal: "any",
     });
+    // `JSON.parse(null)` gives this, and the read would then keep no position.
+    if (options.bookmark === null) throw new TypeError("bookmark must not be null; give {} for the first read");
     this.#outage = new Outage(connection, topic, this.#options.signal);
   }
 
@@ -78,12 +82,17 @@ export class Reader {
     while (!signal?.aborted) {
       await this.#addNewPartitions(fetcher);
       for (const { partition, offset } of fetcher.positions.values()) {
-        if (!this.#isWanted(partition, offset)) fetcher.positions.delete(partition);
+        if (!this.#isWanted(partition, offset) && !this.#unchecked.has(partition)) fetcher.positions.delete(partition);
       }
       if (fetcher.positions.size === 0) return;
-      for (const record of await this.#poll(fetcher)) {
-        if (signal?.aborted) return;
-        if (this.#isWanted(record.partition, record.offset)) yield record;
+      for (const chunk of await this.#poll(fetcher)) {
+        let count = 0;
+        if (this.#bookmark && chunk.records.length === 0) advance(this.#bookmark, chunk, count);
+        for (const record of chunk.records) {
+          if (signal?.aborted) return;
+          if (this.#bookmark) advance(this.#bookmark, chunk, ++count);
+          yield record;
+        }
       }
     }
   }
@@ -94,9 +103,9 @@ export class Reader {
 
   async #begin(): Promise<Fetcher> {
     const known = await metadata(this.#connection, this.#topic, undefined, this.#options);
-    const { start: given = "earliest", untilEnd } = this.#options;
-    const positions = isBookmark(given) ? offsetsOf(given, known) : undefined;
-    const start = isBookmark(given) ? "earliest" : parseStart(given);
+    const { start: given = "earliest", bookmark, untilEnd } = this.#options;
+    const stored = bookmark === undefined ? undefined : checked(bookmark, known);
+    const start = stored ? 0 : parseStart(given);
     const fetcher = new Fetcher(this.#connection, this.#topic, known.topicId, this.#options);
     const partitions =
       this.#options.partitions?.map((one) => toNumber("a partition", one)) ??
@@ -108,14 +117,29 @@ export class Reader {
       : this.#offsets(partitions, OffsetSpec.EARLIEST));
     for (const [partition, end] of this.#ends) {
       const first = firsts.get(partition) ?? -1n;
-      const wanted = typeof start === "number" ? start : positions?.get(partition);
+      const wanted = typeof start === "number" ? (stored?.offsets[partition] ?? start) : undefined;
       if (wanted !== undefined && (wanted < first || (untilEnd && wanted > end))) {
         const text = `${this.#topic}-${partition} has the offsets ${first} to ${end}, not ${wanted}`;
-        throw new ThalwegError("OFFSET_OUT_OF_RANGE", positions ? text : `${text}; for a time, give a Date`);
+        throw new ThalwegError("OFFSET_OUT_OF_RANGE", stored ? text : `${text}; for a time, give a Date`);
       }
       fetcher.seek(partition, BigInt(wanted ?? (start === "latest" || first < 0 ? end : first)));
     }
+    if (stored) this.#unchecked = new Set(partitions);
+    if (bookmark) {
+      const filled = stored ?? { topic_id: known.topicId, offsets: {}, epochs: {} };
+      this.#bookmark = Object.assign(bookmark, this.#completed(filled, fetcher));
+    }
     return fetcher;
+  }
+
+  /** Adds the partitions that the bookmark lacks, and gives its epochs to the positions. */
+  #completed(bookmark: Required<Bookmark>, fetcher: Fetcher): Required<Bookmark> {
+    for (const [partition, position] of fetcher.positions) {
+      bookmark.offsets[partition] = Number(position.offset);
+      bookmark.epochs[partition] ??= this.#epochs.get(partition) ?? -1;
+      position.lastLeaderEpoch = bookmark.epochs[partition];
+    }
+    return bookmark;
   }
 
   /** Returns the ends of all acknowledged records, once they are replicated and no open transaction hides them. */
@@ -156,6 +180,7 @@ export class Reader {
         undefined,
         this.#options,
       );
+      this.#epochs = new Map(results.map((result) => [result.partition, result.leaderEpoch]));
       const error = results.find((result) => result.error)?.error;
       if (!error) return new Map(results.map((result) => [result.partition, offsetOf(result)]));
       if (!error.retriable || now() > deadline) throw fromField(error);
@@ -163,8 +188,9 @@ export class Reader {
   }
 
   /** Returns the next records, or none after a second. */
-  async #poll(fetcher: Fetcher): Promise<ConsumerRecord[]> {
-    const [chunks, refused] = await fetcher.fetch();
+  async #poll(fetcher: Fetcher): Promise<Chunk[]> {
+    const [chunks, refused] = await fetcher.fetch(this.#unchecked.size > 0 ? 0 : 1000);
+    this.#unchecked = new Set(refused.keys().filter((partition) => this.#unchecked.has(partition)));
     for (const { partition, lost } of chunks) {
       for (const gap of lost)
         this.#connection.log.warn(skipped(this.#topic, partition, gap.firstOffset, gap.nextOffset));
@@ -173,9 +199,15 @@ export class Reader {
     for (const [partition, error] of refused) {
       await this.#skipDeleted(fetcher, partition, error).catch((left) => failures.push(asThalwegError(left)));
     }
-    const records = chunks.flatMap((chunk) => chunk.records);
-    await this.#outage.endure(failures, records.length > 0);
-    return records;
+    for (const chunk of chunks) {
+      const late = chunk.records.find((record) => !this.#isWanted(record.partition, record.offset));
+      if (!late) continue;
+      chunk.next = late.offset;
+      chunk.records = chunk.records.slice(0, chunk.records.indexOf(late));
+    }
+    const hasRecords = chunks.some((chunk) => chunk.records.length > 0);
+    await this.#outage.endure(failures, hasRecords);
+    return chunks;
   }
 
   /** Continues after deleted records, if they have caused the error. Otherwise throws an error. */
@@ -195,24 +227,4 @@ export class Reader {
     const known = await metadata(this.#connection, this.#topic, undefined, this.#options).catch(() => undefined);
     while (fetcher.positions.size < (known?.partitions.length ?? 0)) fetcher.seek(fetcher.positions.size, 0n);
   }
-}
-
-function isBookmark(start: Start | Bookmark): start is Bookmark {
-  return typeof start === "object" && "offsets" in start;
-}
-
-/** Returns the offsets of a bookmark. Refuses one that does not belong to the topic. */
-function offsetsOf({ topicId, offsets }: Bookmark, topic: Topic): Map<number, number> {
-  if (topicId !== topic.topicId) {
-    const text = `the bookmark is not from the present topic ${topic.name}, which may have been created again`;
-    throw new ThalwegError("OFFSET_OUT_OF_RANGE", `${text}; start with a new one`);
-  }
-  // A `Map` must not pass as an object without partitions.
-  const entries: [unknown, unknown][] = types.isMap(offsets) ? [...offsets] : Object.entries(offsets);
-  const found = new Map(
-    entries.map(([index, offset]) => [toNumber("a partition", index), toNumber("an offset", offset)]),
-  );
-  const unknown = found.keys().find((partition) => !topic.partitions[partition]);
-  if (unknown === undefined) return found;
-  throw new ThalwegError("UNKNOWN_PARTITION", `the bookmark names ${topic.name}-${unknown}, which does not exist`);
 }

@@ -135,7 +135,8 @@ pub use producer::{
 pub use queue::{Job, JobError, JobPosition, Worker, WorkerConfig, WorkerNotice};
 pub use raw::{RawAck, RawProduceStream};
 pub use reader::{
-    Chunk, ChunkRecords, ChunkTopic, OffsetReset, PartitionReader, ReadError, ReaderConfig, TopicChange,
+    Bookmark, Chunk, ChunkRecords, ChunkTopic, OffsetReset, PartitionReader, ReadError, ReaderConfig,
+    TopicChange,
 };
 pub use table::{Table, TableChange, TableConfig, TableError};
 /// An error that a server answered.

@@ -28,6 +28,7 @@ type fields = map[string]any
 
 var (
 	job struct {
+		Bookmark                         *thalweg.Bookmark
 		Job, Addresses, Topic, Group, To string
 		Bulk, Loop, Latest               bool
 		Concurrency, Records, Size       int
@@ -230,7 +231,12 @@ func transactions(ctx context.Context) error {
 }
 
 func read(ctx context.Context) error {
-	options := &thalweg.ReadOptions{UntilEnd: true, Filter: job.Filter}
+	options := &thalweg.ReadOptions{UntilEnd: true, Filter: job.Filter, Bookmark: job.Bookmark}
+	emitBookmark := func() {
+		if job.Bookmark != nil {
+			emit("bookmark", fields{"bookmark": job.Bookmark})
+		}
+	}
 	if job.Offset != nil {
 		options.Start = thalweg.AtOffset(*job.Offset)
 	} else if job.TimeMs != 0 {
@@ -241,7 +247,9 @@ func read(ctx context.Context) error {
 			return err
 		}
 		emitRecord(ctx, "record", record)
+		emitBookmark()
 	}
+	emitBookmark()
 	return nil
 }
 

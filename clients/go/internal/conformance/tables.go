@@ -34,8 +34,8 @@ func resume(ctx context.Context) error {
 	if err := json.Unmarshal([]byte(os.Args[1]), &tableJob); err != nil {
 		return err
 	}
-	start := thalweg.AtBookmark(thalweg.Bookmark{TopicID: tableJob.TopicID, Offsets: tableJob.Offsets})
-	for record, err := range client.Read(ctx, job.Topic, &thalweg.ReadOptions{Start: start}) {
+	bookmark := &thalweg.Bookmark{TopicID: tableJob.TopicID, Offsets: tableJob.Offsets}
+	for record, err := range client.Read(ctx, job.Topic, &thalweg.ReadOptions{Bookmark: bookmark}) {
 		if err != nil {
 			return err
 		}

@@ -22,6 +22,8 @@ class Chunk(NamedTuple):
     records: list[Record]
     lost: Sequence[consumer_pb2.SkippedRecords]
     """The gaps whose records the object store has lost."""
+    epoch: int = -1
+    """The leader epoch of the records, or -1 if it is not known."""
 
 
 def no_retry(cause: Error) -> NoReturn:
@@ -66,10 +68,12 @@ class Fetcher:
                 continue
             # The next answer serves the other partitions first.
             position = self.positions[data.partition] = self.positions.pop(data.partition)
-            chunks.append(Chunk(data.partition, position.offset, data.next_offset, decode(data), data.lost))
+            first = position.offset
             position.offset = data.next_offset
             if data.HasField("last_leader_epoch"):
                 position.last_leader_epoch = data.last_leader_epoch
+            epoch = position.last_leader_epoch if position.HasField("last_leader_epoch") else -1
+            chunks.append(Chunk(data.partition, first, data.next_offset, decode(data), data.lost, epoch))
         return chunks, failures
 
 

@@ -102,8 +102,11 @@ class RunOptions(TypedDict, total=False):
 class ReadOptions(TypedDict, total=False):
     """Options for reading without a group."""
 
-    start: Literal["earliest", "latest"] | int | datetime | Bookmark
-    """Where to start in each partition: at one of its ends, at an offset, a time or a bookmark. Default: earliest."""
+    start: Literal["earliest", "latest"] | int | datetime
+    """Where to start in each partition: at one of its ends, at an offset or at a time. Default: earliest."""
+    bookmark: Bookmark
+    """The read resumes here, or at `start` if the bookmark is empty. It moves the bookmark past each record that the
+    loop receives."""
     partitions: Sequence[int]
     """The partitions to read. Default: all, including those that are added later."""
     until_end: bool

@@ -1,14 +1,16 @@
 """Reads partitions without a group, with long polls."""
 
-import operator
+from bisect import bisect_left
 from collections.abc import Iterable
 from contextlib import suppress
 from datetime import datetime
+from itertools import chain
 
 from . import _admin
+from ._bookmark import advancing, checked
 from ._connection import Connection
 from ._errors import Error, from_field, log
-from ._fetcher import Fetcher, Outage
+from ._fetcher import Chunk, Fetcher, Outage
 from ._options import ReadOptions, check_names
 from ._records import Bookmark, Record, check_time, isolation
 from ._waiting import now, sleep
@@ -20,16 +22,12 @@ _METADATA_AGE = 30.0
 _RETRY_PAUSE = 0.2
 
 
-def _checked(bookmark: Bookmark, topic: str, topic_id: str, partitions: int) -> Bookmark:
-    """Refuses a bookmark that does not belong to the topic."""
-    if bookmark.topic_id != topic_id:
-        text = f"the bookmark is not from the present topic {topic}, which may have been created again"
-        raise Error("OFFSET_OUT_OF_RANGE", f"{text}; start with a new one")
-    # JSON turns the partitions into text.
-    offsets = {int(index): operator.index(offset) for index, offset in bookmark.offsets.items()}
-    if unknown := offsets.keys() - range(partitions):
-        raise Error("UNKNOWN_PARTITION", f"the bookmark names {topic}-{min(unknown)}, which does not exist")
-    return Bookmark(topic_id, offsets)
+def _before(chunk: Chunk, end: int) -> Chunk:
+    """Drops the records from the offset `end` on."""
+    count = bisect_left(chunk.records, end, key=lambda record: record.offset)
+    if count == len(chunk.records):
+        return chunk
+    return chunk._replace(records=chunk.records[:count], next=chunk.records[count].offset)
 
 
 class Reader:
@@ -39,22 +37,36 @@ class Reader:
         check_names(options, ReadOptions)
         self._connection, self._topic = connection, topic
         self._start = options.get("start", "earliest")
-        if not isinstance(self._start, int | datetime | Bookmark) and self._start not in ("earliest", "latest"):
-            kinds = '"earliest", "latest", an offset, a datetime or a thalweg.Bookmark'
-            raise ValueError(f"start must be {kinds}, not {self._start!r}")
+        if not isinstance(self._start, int | datetime) and self._start not in ("earliest", "latest"):
+            raise ValueError(f'start must be "earliest", "latest", an offset or a datetime, not {self._start!r}')
+        self._bookmark = options.get("bookmark")
+        if "bookmark" in options and not isinstance(self._bookmark, dict):
+            raise TypeError(f"bookmark must be a dict, which is empty for the first read, not {self._bookmark!r}")
         read_uncommitted = options.get("read_uncommitted", False)
         self._isolation = isolation(read_uncommitted)
         known = _admin.metadata(connection, topic)
-        if isinstance(self._start, Bookmark):
-            self._start = _checked(self._start, topic, known.topic_id, len(known.partitions))
+        stored = checked(self._bookmark, topic, known.topic_id, len(known.partitions)) if self._bookmark else None
+        # The leader epochs of the latest lookup of offsets.
+        self._epochs: dict[int, int] = {}
         self._fetcher = Fetcher(connection, topic, known.topic_id, read_uncommitted, options.get("filter", ""))
         self._outage = Outage(connection, topic)
         partitions = options.get("partitions", range(len(known.partitions)))
         self._ends = self._stable_ends(partitions) if options.get("until_end") else None
         self._follows_new_partitions = "partitions" not in options and self._ends is None
         self._looked_up_at = now()
-        for index, offset in self._first_offsets(partitions).items():
+        for index, offset in self._first_offsets(partitions, stored).items():
             self._fetcher.seek(index, offset)
+        # The partitions whose stored epoch no fetch has checked yet.
+        self._unchecked = set(self._fetcher.positions if stored else ())
+        if self._bookmark is not None:
+            self._bookmark.update(self._completed(stored or Bookmark(topic_id=known.topic_id, offsets={}, epochs={})))
+
+    def _completed(self, bookmark: Bookmark) -> Bookmark:
+        """Adds the partitions that the bookmark lacks, and gives its epochs to the positions."""
+        for index, position in self._fetcher.positions.items():
+            bookmark["offsets"][str(index)] = position.offset
+            position.last_leader_epoch = bookmark["epochs"].setdefault(str(index), self._epochs[index])
+        return bookmark
 
     def _stable_ends(self, partitions: Iterable[int]) -> dict[int, int]:
         """Returns the ends of all acknowledged records, once they are replicated and no open transaction hides them."""
@@ -68,7 +80,11 @@ class Reader:
             sleep(_RETRY_PAUSE)
         return ends
 
-    def _first_offsets(self, partitions: Iterable[int]) -> dict[int, int]:
+    def _first_offsets(self, partitions: Iterable[int], stored: Bookmark | None) -> dict[int, int]:
+        if stored:
+            return self._in_range({index: stored["offsets"].get(str(index), 0) for index in partitions})
+        if isinstance(self._start, int):
+            return self._in_range(dict.fromkeys(partitions, self._start), "; for a time, give a datetime")
         if self._start == "earliest":
             return self._offsets(partitions, OFFSET_SPEC_EARLIEST)
         latest = self._offsets(partitions, OFFSET_SPEC_LATEST)
@@ -76,17 +92,17 @@ class Reader:
             time_ms = check_time("start", round(self._start.timestamp() * 1000))
             found = self._offsets(partitions, OFFSET_SPEC_TIMESTAMP, time_ms)
             return {index: offset if offset >= 0 else latest[index] for index, offset in found.items()}
-        if isinstance(self._start, str):
-            return latest
-        firsts = self._offsets(partitions, OFFSET_SPEC_EARLIEST)
-        for index, earliest in firsts.items():
-            offset = self._start if isinstance(self._start, int) else self._start.offsets.get(index, earliest)
+        return latest
+
+    def _in_range(self, offsets: dict[int, int], advice: str = "") -> dict[int, int]:
+        """Refuses offsets that are deleted, or beyond the end at which the read stops."""
+        latest = self._offsets(offsets, OFFSET_SPEC_LATEST)
+        for index, earliest in self._offsets(offsets, OFFSET_SPEC_EARLIEST).items():
+            offset = offsets[index]
             if offset < earliest or (offset > latest[index] and self._ends is not None):
                 message = f"{self._topic}-{index} has the offsets {earliest} to {latest[index]}, not {offset}"
-                advice = "; for a time, give a datetime" if isinstance(self._start, int) else ""
                 raise Error("OFFSET_OUT_OF_RANGE", message + advice)
-            firsts[index] = offset
-        return firsts
+        return offsets
 
     def _offsets(
         self, partitions: Iterable[int], spec: consumer_pb2.OffsetSpec, time_ms: int = 0, acknowledged: bool = False
@@ -100,6 +116,7 @@ class Reader:
         while True:
             answer = self._connection.call("ConsumerService/ListOffsets", request, consumer_pb2.ListOffsetsResponse)
             error = next((from_field(result.error) for result in answer.results if result.HasField("error")), None)
+            self._epochs = {result.partition: result.leader_epoch for result in answer.results}
             if not error and acknowledged:
                 return {one.partition: max(one.offset, one.acknowledged_end_offset) for one in answer.results}
             if not error:
@@ -108,24 +125,27 @@ class Reader:
                 raise error
             sleep(_RETRY_PAUSE)
 
-    def poll(self) -> list[Record] | None:
-        """Returns the next records, or an empty list after a second without any. Returns None at the end."""
+    def poll(self) -> Iterable[Record] | None:
+        """Returns the next records, or none after a second. Iterating moves the bookmark. Returns None at the end."""
         ends, positions = self._ends, self._fetcher.positions
         if ends is not None:
-            for index in [index for index, one in positions.items() if one.offset >= ends[index]]:
+            for index in {index for index, one in positions.items() if one.offset >= ends[index]} - self._unchecked:
                 del positions[index]
         if not positions:
             return None
         self._add_new_partitions()
-        chunks, failures = self._fetcher.fetch()
-        records: list[Record] = []
+        chunks, failures = self._fetcher.fetch(0 if self._unchecked else 1000)
+        self._unchecked.intersection_update(failures)
         for chunk in chunks:
             for gap in chunk.lost:
                 self._warn_of_gap(chunk.partition, gap.first_offset, gap.next_offset)
-            records += (one for one in chunk.records if ends is None or one.offset < ends[one.partition])
+        if ends is not None:
+            chunks = [_before(chunk, ends[chunk.partition]) for chunk in chunks]
         remaining = [left for index, error in failures.items() if (left := self._skip_deleted(index, error))]
-        self._outage.endure(remaining, bool(records))
-        return records
+        self._outage.endure(remaining, any(chunk.records for chunk in chunks))
+        if self._bookmark is not None:
+            return advancing(self._bookmark, chunks)
+        return chain.from_iterable(chunk.records for chunk in chunks)
 
     def _skip_deleted(self, index: int, error: Error) -> Error | None:
         """Continues after deleted records, if they have caused the error. Otherwise returns an error."""

@@ -3,7 +3,7 @@
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypedDict
 
 from opentelemetry import trace
 from opentelemetry.context import Context, get_current
@@ -48,13 +48,15 @@ class Position(_Place):
     """Whether the record was not stored because of its message id. The offset is then that of the first record."""
 
 
-class Bookmark(NamedTuple):
-    """Where a read without a group resumes."""
+class Bookmark(TypedDict, total=False):
+    """Where a read without a group resumes. Begin with an empty one: the read fills it. It can be stored as JSON."""
 
     topic_id: str
-    """The `id` of the `Topic` when the first offset was read. The read fails if the topic has another id."""
-    offsets: dict[int, int]
-    """The next offset of each partition. The other partitions start at their first record."""
+    """The `id` of the `Topic`."""
+    offsets: dict[str, int]
+    """The next offset of each partition. A partition that was added later starts at 0."""
+    epochs: dict[str, int]
+    """The leader epoch of each offset. It shows whether other records have replaced those that were read."""
 
 
 class TopicPartition(NamedTuple):

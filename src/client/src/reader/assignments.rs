@@ -1,6 +1,7 @@
 //! The partitions of a reader, their positions, and what to do with received data. It does not use the
 //! network.
 
+use super::Bookmark;
 use super::chunk::{Chunk, ChunkTopic};
 use super::error::ReadError;
 use crate::proto::partition_data::Data;
@@ -165,6 +166,18 @@ impl Assignments {
     /// All assigned partitions of a topic.
     pub(super) fn of(&self, topic: &TopicName) -> Vec<Key> {
         self.partitions.keys().filter(|(name, _)| name == topic).cloned().collect()
+    }
+
+    /// The positions in a topic. `None` if no partition knows the topic's id.
+    pub(super) fn bookmark(&self, topic: &TopicName) -> Option<Bookmark> {
+        let assigned = || self.partitions.iter().filter(|(key, _)| key.0 == *topic);
+        let topic_id = assigned().find_map(|(_, assignment)| assignment.topic)?;
+        // The partitions notice one by one that their topic was created again.
+        let positions = assigned()
+            .filter(|(_, assignment)| assignment.topic.is_none_or(|id| id == topic_id))
+            .map(|(key, assignment)| (key.1, (assignment.next, assignment.epoch)))
+            .collect();
+        Some(Bookmark { topic_id, positions })
     }
 
     /// The leader epoch of the last read record, for the request to the next leader.

@@ -33,7 +33,7 @@ pub struct Chunk {
     /// The first offset to process. `data` may contain earlier records, which [`records`](Self::records)
     /// leaves out.
     pub first_wanted: Offset,
-    /// The offset at which the next chunk starts. Store this to continue later.
+    /// The offset at which the next chunk starts. To continue later, store a [`Bookmark`](crate::Bookmark).
     pub next_offset: Offset,
     /// The partition's high watermark when the leader sent the chunk.
     pub high_watermark: Offset,

@@ -1,6 +1,7 @@
 //! [`PartitionReader`]: reads partitions from their leaders or from followers nearby, without a consumer group.
 
 mod assignments;
+mod bookmark;
 mod changes;
 mod chunk;
 mod error;
@@ -9,6 +10,7 @@ mod link;
 mod search;
 mod topic_watch;
 
+pub use bookmark::Bookmark;
 pub use changes::TopicChange;
 pub use chunk::{Chunk, ChunkRecords, ChunkTopic};
 pub use error::ReadError;
@@ -101,8 +103,8 @@ impl Default for ReaderConfig {
 /// from the replicas in that rack.
 ///
 /// Each record from the start position on is returned once, and in order within its partition, even if
-/// streams break or leaders change. The caller keeps the positions: to continue after a restart, assign the
-/// partition at the last chunk's [`next_offset`](Chunk::next_offset).
+/// streams break or leaders change. The caller keeps the positions: to continue after a restart, store a
+/// [`bookmark`](Self::bookmark) after each chunk, and pass it to [`assign_bookmark`](Self::assign_bookmark).
 ///
 /// If a topic is deleted and created again, the reader continues at the beginning of the new topic.
 /// [`take_changes`](Self::take_changes) reports this.
@@ -248,29 +250,33 @@ impl PartitionReader {
         Ok(())
     }
 
-    /// Like [`assign_topic`](Self::assign_topic), but resumes at stored offsets. The other partitions start at their
-    /// first record. Fails with `OFFSET_OUT_OF_RANGE` if `topic_id`, which was stored with the offsets, is no longer the
-    /// topic's [id](crate::TopicMetadata::id).
-    pub async fn assign_bookmark(
-        &mut self,
-        topic: &str,
-        topic_id: TopicId,
-        offsets: &BTreeMap<PartitionId, Offset>,
-    ) -> Result<(), ReadError> {
+    /// Returns the positions in a topic after the last chunk of [`next`](Self::next). `None` if the topic is not
+    /// assigned, and possibly before the first chunk if it was assigned at an offset.
+    pub fn bookmark(&self, topic: &str) -> Option<Bookmark> {
+        self.assignments.bookmark(&TopicName::new(topic).ok()?)
+    }
+
+    /// Like [`assign_topic`](Self::assign_topic), but resumes at a [`bookmark`](Self::bookmark). Partitions that were
+    /// added since start at offset 0. Fails with `OFFSET_OUT_OF_RANGE` if the topic has another id. Records that were
+    /// deleted or replaced since are handled as [`ReaderConfig::offset_reset`] says.
+    pub async fn assign_bookmark(&mut self, topic: &str, bookmark: &Bookmark) -> Result<(), ReadError> {
+        let Bookmark { topic_id, positions } = bookmark;
         let metadata = self.client.refresh(topic).await?;
-        if metadata.id != topic_id {
+        if metadata.id != *topic_id {
             let message = format!(
                 "the bookmark is not from the present topic {topic}, which may have been created again; start with a new one"
             );
             return Err(ClientError::from(ApiError::new(ErrorCode::OffsetOutOfRange, message)).into());
         }
-        if let Some(unknown) = offsets.keys().find(|partition| metadata.partition(**partition).is_none()) {
+        if let Some(unknown) = positions.keys().find(|partition| metadata.partition(**partition).is_none()) {
             return Err(ClientError::from(crate::client::unknown_partition(&metadata, *unknown)).into());
         }
         self.assign_topic(topic, Start::Earliest).await?;
-        for (partition, offset) in offsets {
-            let at = TopicPartition::new(metadata.name.clone(), *partition);
-            self.read_from(&at, Some(topic_id), *offset, LeaderEpoch::NONE);
+        for partition in metadata.partitions.iter().map(|one| one.partition) {
+            let (offset, epoch) =
+                positions.get(&partition).copied().unwrap_or((Offset(0), LeaderEpoch::NONE));
+            let at = TopicPartition::new(metadata.name.clone(), partition);
+            self.read_from(&at, Some(*topic_id), offset, epoch);
         }
         Ok(())
     }
