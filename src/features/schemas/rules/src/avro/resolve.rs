@@ -189,12 +189,8 @@ fn check_types(reader: &Type, writer: &Type) -> Result<(), Fault> {
     {
         return Err(Fault::new(format!("the reader's size is {read}, and the writer's {written}")));
     }
-    let why = match (&reader.kind, &writer.kind) {
-        // A promotion between plain types changes only some values.
-        _ if reader.logical.is_none() && writer.logical.is_none() => of_namespaces(reader, writer),
-        // A reader may know that a plain number has been this time all along.
-        (Kind::Int, Kind::Int) | (Kind::Long, Kind::Long) if writer.logical.is_none() => None,
-        _ => misreading(reader, writer),
-    };
+    // A promotion between plain types changes only some values.
+    let are_plain = reader.logical.is_none() && writer.logical.is_none();
+    let why = if are_plain { of_namespaces(reader, writer) } else { misreading(reader, writer) };
     why.map_or(Ok(()), |why| Err(Fault::new(why)))
 }

@@ -20,16 +20,22 @@ enum Unit {
 }
 
 impl TimeType {
-    /// Reads the logical type of a schema, or the name that Debezium writes in its place.
+    /// Reads the logical type of a schema, or the name that Debezium or Kafka Connect writes in its place.
     pub(super) fn of(schema: &Value) -> Option<TimeType> {
         use TimeKind::{Date, Instant, Local, TimeOfDay};
         let name = schema["logicalType"].as_str().or(schema["connect.name"].as_str())?;
         let (kind, unit) = match (schema["type"].as_str()?, name) {
-            ("int", "date" | "io.debezium.time.Date") => (Date, Unit::Days),
-            ("int", "time-millis" | "io.debezium.time.Time") => (TimeOfDay, Unit::Millis),
+            ("int", "date" | "io.debezium.time.Date" | "org.apache.kafka.connect.data.Date") => {
+                (Date, Unit::Days)
+            }
+            ("int", "time-millis" | "io.debezium.time.Time" | "org.apache.kafka.connect.data.Time") => {
+                (TimeOfDay, Unit::Millis)
+            }
             ("long", "time-micros" | "io.debezium.time.MicroTime") => (TimeOfDay, Unit::Micros),
             ("long", "io.debezium.time.NanoTime") => (TimeOfDay, Unit::Nanos),
-            ("long", "timestamp-millis") => (Instant, Unit::Millis),
+            ("long", "timestamp-millis" | "org.apache.kafka.connect.data.Timestamp") => {
+                (Instant, Unit::Millis)
+            }
             ("long", "timestamp-micros") => (Instant, Unit::Micros),
             ("long", "timestamp-nanos") => (Instant, Unit::Nanos),
             ("long", "local-timestamp-millis" | "io.debezium.time.Timestamp") => (Local, Unit::Millis),
