@@ -146,6 +146,11 @@ async fn partitions_are_added_without_force_only_if_no_record_depends_on_them() 
     dev.cli(&words("topic copy keys empty")).run().refused(&["has grown", "former.partition.counts=2"]);
     dev.cli(&words("topic alter keys --config message.timestamp.type=LogAppendTime")).run().ok();
     dev.cli(&words("topic copy keys stamped")).run().refused(&["has grown", "LogAppendTime after the copy"]);
+    dev.ok(
+        "topic alter keys --config message.timestamp.type=CreateTime --config cleanup.policy=compact,delete",
+    );
+    dev.ok("topic trim keys --all");
+    dev.command("topic copy keys trimmed").run().refused(&["has deleted its first records"]);
 }
 
 fn values_of(data: Option<Data>) -> Vec<Vec<u8>> {

@@ -69,7 +69,7 @@ pub async fn run(global: &Global, args: CopyArgs) -> Result<(), CliError> {
         refuse_deleted_ids(&source, &from).await?;
         refuse_delayed_ids(&source, &args.from).await?;
     }
-    let to = prepare_target(&from, &target, &args).await?;
+    let to = prepare_target(&source, &from, &target, &args).await?;
     let max_message_bytes = setting(&target, &to, "max.message.bytes").await?;
     let mut config = ProducerConfig::default().check_timestamps(false);
     config.max_request_size = config.max_request_size.max(max_message_bytes);
@@ -117,11 +117,39 @@ fn keeps_keys(topic: &proto::Topic) -> bool {
 /// Whether the target would lose the order between the partitions of a moved key, and that order matters. Partitions
 /// are copied in any order, so only a record's partition and timestamp can tell it.
 fn mixes_moves(from: &proto::Topic, to: &proto::Topic) -> bool {
-    let has_grown = from.configs.get(FORMER_COUNTS).is_some_and(|counts| !counts.is_empty());
     let keeps_order = from.partitions.len() == to.partitions.len()
         && to.configs.get(FORMER_COUNTS) == from.configs.get(FORMER_COUNTS)
         && !has_broker_times(to);
-    has_grown && !keeps_order && (keeps_keys(from) || keeps_keys(to))
+    needs_order(from, to) && !keeps_order
+}
+
+/// Whether a key can have records in several partitions of the source, and their order matters.
+fn needs_order(from: &proto::Topic, to: &proto::Topic) -> bool {
+    let has_grown = from.configs.get(FORMER_COUNTS).is_some_and(|counts| !counts.is_empty());
+    has_grown && (keeps_keys(from) || keeps_keys(to))
+}
+
+/// Fails if the source may have lost the latest record of a moved key. A table of the source notices that by the
+/// first offsets, but those of a copy are 0.
+async fn refuse_lost_moves(source: &Client, from: &proto::Topic, to: &proto::Topic) -> Result<(), CliError> {
+    if !needs_order(from, to) {
+        return Ok(());
+    }
+    let admin = source.admin();
+    let name = &from.name;
+    for partition in &from.partitions {
+        let first = admin.offset_of(name, PartitionId(partition.partition), Start::Earliest).await;
+        if first.map_err(|error| refused(error, Some(name)))?.get() > 0 {
+            let error = CliError::failed(format_args!(
+                "{name} has grown and has deleted its first records, so a copy could keep an outdated value of a key"
+            ));
+            return Err(error.with_hint(format!(
+                "remove its setting {FORMER_COUNTS} once all records from before the last addition of partitions are \
+                 deleted; or write the records of a table to the target"
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn has_broker_times(topic: &proto::Topic) -> bool {
@@ -205,6 +233,7 @@ async fn describe(client: &Client, topic: &str) -> Result<proto::Topic, CliError
 /// Creates the target topic if it does not exist, with the partitions and settings of the source. Returns its
 /// description.
 async fn prepare_target(
+    source: &Client,
     from: &proto::Topic,
     target: &Client,
     args: &CopyArgs,
@@ -219,9 +248,11 @@ async fn prepare_target(
             refuse_records(target, &to).await?;
         }
         refuse_mixed_moves(from, &to, &args.to)?;
+        refuse_lost_moves(source, from, &to).await?;
         return Ok(to);
     }
     refuse_mixed_moves(from, from, &args.to)?;
+    refuse_lost_moves(source, from, from).await?;
     let topic = NewTopic {
         name: args.to.clone(),
         partitions: i32::try_from(from.partitions.len()).ok(),
