@@ -10,7 +10,8 @@ parser.add_argument("endpoint")
 parser.add_argument("--topic", default="orders", help="to read")
 parser.add_argument("--to", nargs="+", default=["invoices", "audit"], help="topics to write; created if necessary")
 parser.add_argument("--partitions", type=int, default=6, help="of the topics, which must all have the same number")
-parser.add_argument("--name", default="billing", help="of the group and the producer; other processes need other names")
+parser.add_argument("--group", default="billing", help="the same for all instances")
+parser.add_argument("--name", default="billing", help="unique to this instance, and the same after a restart")
 args = parser.parse_args()
 
 
@@ -24,7 +25,7 @@ with thalweg.Client(args.endpoint) as client:
     for name in [args.topic, *args.to]:
         client.create_topic(name, partitions=args.partitions, exist_ok=True)
     # A restarted process with the same instance id gets its partitions back at once.
-    consumer = client.consumer(args.topic, group=args.name, instance_id=args.name)
+    consumer = client.consumer(args.topic, group=args.group, instance_id=args.name)
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: consumer.stop())
     print("ready", flush=True)

@@ -5,8 +5,11 @@
 //! cargo run -p thalweg-client --example exactly_once 127.0.0.1:9292 billing orders invoices audit
 //! ```
 //!
-//! The arguments are a broker, the name of the group and the producer, the topic to read, and the topics to
-//! write. The topics must exist and have the same number of partitions.
+//! The arguments are a broker, the name of this instance, the topic to read, and the topics to write. The
+//! topics must exist and have the same number of partitions.
+//!
+//! Each instance has its own name, and keeps it after a restart. All instances share one group, so that only
+//! one of them processes each record. It is `billing`, unless you add `--group GROUP`.
 
 use std::time::Duration;
 use thalweg_client::{
@@ -16,12 +19,17 @@ use thalweg_client::{
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let mut arguments: Vec<String> = std::env::args().skip(1).collect();
+    let mut group = String::from("billing");
+    if let Some(index) = arguments.iter().position(|argument| argument == "--group") {
+        group = arguments.get(index + 1).ok_or("--group needs a value")?.clone();
+        arguments.drain(index..=index + 1);
+    }
     let [broker, name, from, to @ ..] = &arguments[..] else {
-        return Err("usage: exactly_once HOST:PORT NAME FROM TO...".into());
+        return Err("usage: exactly_once HOST:PORT NAME FROM TO... [--group GROUP]".into());
     };
     let client = Client::connect(config(broker)?).await?;
-    let config = ConsumerConfig::new(name)
+    let config = ConsumerConfig::new(&group)
         // A restarted process with this instance id gets its partitions back at once.
         .instance_id(name)
         .enable_auto_commit(false);

@@ -102,9 +102,8 @@ def main() -> None:
         "--to", nargs="+", default=["invoices", "audit"], help="topics to write; created if they do not exist"
     )
     parser.add_argument("--partitions", type=int, default=6, help="of the topics, which must all have the same number")
-    parser.add_argument(
-        "--name", default="billing", help="of the group and the producer; other processes need other names"
-    )
+    parser.add_argument("--group", default="billing", help="the same for all instances")
+    parser.add_argument("--name", default="billing", help="unique to this instance, and the same after a restart")
     args = parser.parse_args()
 
     stopping = False
@@ -121,7 +120,7 @@ def main() -> None:
             create_topic(channel, topic, args.partitions)
         groups = group_pb2_grpc.GroupServiceStub(channel)
         options = group_pb2.MemberOptions(
-            group_id=args.name,
+            group_id=args.group,
             # A restarted process with the same member id gets its partitions back at once.
             member_id=args.name,
             subscription=group_pb2.GroupSubscription(topics=[args.topic]),
@@ -134,7 +133,7 @@ def main() -> None:
         cursor = member.cursor
         print("ready", flush=True)
         while not stopping:
-            poll = group_pb2.PollRequest(group_id=args.name, member_id=member.member_id, cursor=cursor)
+            poll = group_pb2.PollRequest(group_id=args.group, member_id=member.member_id, cursor=cursor)
             answer = call(groups.Poll, poll)
             if answer.partitions:
                 try:
@@ -145,7 +144,7 @@ def main() -> None:
                             producer.send(topic, data.partition, process(data.records.records))
                     producer.add_offsets(
                         group_pb2.CommitOffsetsRequest(
-                            group_id=args.name,
+                            group_id=args.group,
                             member_id=member.member_id,
                             member_epoch=answer.member_epoch,
                             cursor=answer.cursor,
@@ -161,7 +160,7 @@ def main() -> None:
                     # The old cursor gives the same records again.
                     continue
             cursor = answer.cursor
-        groups.Leave(group_pb2.LeaveRequest(group_id=args.name, member_id=member.member_id), timeout=TIMEOUT)
+        groups.Leave(group_pb2.LeaveRequest(group_id=args.group, member_id=member.member_id), timeout=TIMEOUT)
 
 
 if __name__ == "__main__":
