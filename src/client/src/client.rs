@@ -2,6 +2,7 @@
 
 use crate::broker_watch::watch_brokers;
 use crate::consumer::StaticMembers;
+use crate::ids::random_number;
 use crate::metadata::{AnswerVersion, Leader, MetadataCache, TopicMetadata};
 use crate::net::{Channels, Connector, TcpConnector, check_credentials_to};
 use crate::producer::Producers;
@@ -121,7 +122,7 @@ impl Client {
         config.bootstrap.iter().try_for_each(|endpoint| channels.check_token_to(endpoint))?;
         let bootstrap = config.bootstrap.iter().map(|endpoint| Arc::from(endpoint.as_str())).collect();
         let metadata = MetadataCache::default();
-        let first_endpoint = AtomicUsize::new(rand::random_range(0..1 << 16));
+        let first_endpoint = AtomicUsize::new(random_number() as usize);
         let tracing = Tracing::of_client(env!("CARGO_PKG_NAME"), &config.bootstrap);
         let broker_watch = OnceLock::new();
         let in_use = Arc::new(Notify::new());

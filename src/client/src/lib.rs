@@ -102,6 +102,7 @@ mod config;
 mod consumer;
 mod error;
 mod filtered_reader;
+mod ids;
 mod login;
 mod metadata;
 mod net;

@@ -9,6 +9,7 @@
 //! ```
 
 use crate::ConsumerRecord;
+use crate::ids::random_number;
 use bytes::Bytes;
 use std::io::{self, BufRead, BufReader};
 use std::path::PathBuf;
@@ -27,7 +28,7 @@ impl DevServer {
     /// Starts the program of `THALWEG_BINARY`, or else `thalweg` of the `PATH`. Blocks until it is ready.
     pub fn start() -> io::Result<DevServer> {
         let program = std::env::var_os("THALWEG_BINARY").unwrap_or_else(|| "thalweg".into());
-        let folder = std::env::temp_dir().join(format!("thalweg-{:016x}", rand::random::<u64>()));
+        let folder = std::env::temp_dir().join(format!("thalweg-{:016x}", random_number()));
         let child = Command::new(&program)
             .args(["dev", "--listen=127.0.0.1:0", "--kafka-listen=127.0.0.1:0", "--http-listen=127.0.0.1:0"])
             .arg("--data-dir")

@@ -252,7 +252,7 @@ fn to_proto(topic: NewTopic) -> proto::NewTopic {
         configs: topic.configs,
         assignments: Vec::new(),
         // With this id, a retry returns the topic that the first attempt created.
-        request_id: format!("{:032x}", rand::random::<u128>()),
+        request_id: crate::ids::random_id(),
     }
 }
 

@@ -4,6 +4,7 @@ use super::static_members::Admission;
 use super::wire::{self, Identity};
 use crate::client::Client;
 use crate::error::{ClientError, transient};
+use crate::ids::random_number;
 use crate::net::Purpose;
 use crate::proto;
 use crate::proto::group_service_client::GroupServiceClient;
@@ -163,7 +164,7 @@ impl Heartbeats {
         notices: mpsc::UnboundedSender<Notice>,
     ) -> Heartbeats {
         let (names, call, consumer_dropped) = (HashMap::new(), None, false);
-        let life = rand::random();
+        let life = random_number();
         *shared.status() = Status { life, ..Status::default() };
         shared.admission.send_replace(Admission::Pending);
         Heartbeats {

@@ -45,6 +45,7 @@ pub use typed::{DeserializeError, Deserializer, TypedConsumer, TypedRecord};
 
 use crate::admin::resolve;
 use crate::client::Client;
+use crate::ids::{random_id, random_number};
 use crate::reader::{PartitionReader, TopicChange};
 use crate::trace::{Receiver, Receiving, process};
 use crate::{Chunk, ClientError, ConfigError, Start, proto};
@@ -185,15 +186,14 @@ impl Consumer {
         let (group, instance) = config.check()?;
         // Without a group there is nothing to commit to.
         config.enable_auto_commit &= group.is_some();
-        let random_id = || format!("{}-{:032x}", client.config().client_id, rand::random::<u128>());
-        let member_id = config.member_id.clone().unwrap_or_else(random_id);
-        let member =
-            MemberId::new(&member_id).or_else(|_| MemberId::new(&format!("{:032x}", rand::random::<u128>())));
+        let default_id = || format!("{}-{}", client.config().client_id, random_id());
+        let member_id = config.member_id.clone().unwrap_or_else(default_id);
+        let member = MemberId::new(&member_id).or_else(|_| MemberId::new(&random_id()));
         let member = member.map_err(|_| ClientError::Protocol("the random member id is not legal"))?;
         let identity = Arc::new(Identity {
             group,
             member,
-            life: rand::random(),
+            life: random_number(),
             instance,
             client_id: client.config().client_id.clone(),
             session_timeout: config.session_timeout,

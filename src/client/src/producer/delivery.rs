@@ -1,7 +1,7 @@
 //! The outcomes of a batch and of its records.
 
 use super::error::DeliveryError;
-use super::failure_log;
+use super::failure_log::FailureLog;
 use super::record::RecordMetadata;
 use parking_lot::{Mutex, MutexGuard};
 use std::future::Future;
@@ -16,8 +16,13 @@ use thalweg_types::{Offset, PartitionId, Timestamp, TopicName, TopicPartition};
 /// Takes the outcome of a record, and the id that the broker has made for a delayed one.
 pub(crate) type Callback = Box<dyn FnOnce(Result<RecordMetadata, DeliveryError>, Option<String>) + Send>;
 
-/// A producer's first failure whose [`Delivery`] was dropped unread.
-pub(crate) type UnreadFailure = Arc<Mutex<Option<DeliveryError>>>;
+/// The failures of a producer that the application has not read.
+#[derive(Debug, Default)]
+pub(crate) struct UnreadFailures {
+    /// The first failure whose [`Delivery`] was dropped unread.
+    pub(super) first: Mutex<Option<DeliveryError>>,
+    pub(super) log: Arc<FailureLog>,
+}
 
 /// The position and time of a run of written records.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,7 +72,7 @@ pub(crate) struct BatchState {
     reported_failures: AtomicU32,
     /// Whether a delivery was dropped unread. It changes only while `waiting` is locked.
     has_unread: AtomicBool,
-    unread_failure: OnceLock<UnreadFailure>,
+    unread_failures: OnceLock<Arc<UnreadFailures>>,
 }
 
 // Keeps the public type `Delivery` unwind-safe. The locks of `parking_lot` do not implement this trait.
@@ -122,13 +127,13 @@ impl BatchState {
             only_commit_waits: AtomicBool::new(false),
             reported_failures: AtomicU32::new(0),
             has_unread: AtomicBool::new(false),
-            unread_failure: OnceLock::new(),
+            unread_failures: OnceLock::new(),
         })
     }
 
     /// Sets where the batch stores its failure if one of its deliveries is dropped unread.
-    pub(crate) fn report_unread_to(&self, failure: &UnreadFailure) {
-        self.unread_failure.get_or_init(|| Arc::clone(failure));
+    pub(crate) fn report_unread_to(&self, failures: &Arc<UnreadFailures>) {
+        self.unread_failures.get_or_init(|| Arc::clone(failures));
     }
 
     /// Notes that a delivery is dropped unread.
@@ -151,9 +156,9 @@ impl BatchState {
 
     fn report_unread(&self, parts: &[Part]) {
         if let Some(error) = parts.iter().find_map(|part| part.result.as_ref().err())
-            && let Some(failure) = self.unread_failure.get()
+            && let Some(failures) = self.unread_failures.get()
         {
-            failure.lock().get_or_insert_with(|| error.clone());
+            failures.first.lock().get_or_insert_with(|| error.clone());
         }
     }
 
@@ -296,8 +301,9 @@ impl Drop for BatchState {
         });
         if let Some((count, error)) = failed.reduce(|(sum, first), (count, _)| (sum + count, first))
             && count > *self.reported_failures.get_mut()
+            && let Some(failures) = self.unread_failures.get()
         {
-            failure_log::add(&self.topic, count - *self.reported_failures.get_mut(), error);
+            failures.log.add(&self.topic, count - *self.reported_failures.get_mut(), error);
         }
     }
 }

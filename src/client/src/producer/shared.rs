@@ -58,12 +58,12 @@ impl Shared {
     ) -> Shared {
         Shared {
             plain: config.interceptors.is_empty() && !client.tracing().is_on(),
+            tracker: Arc::new(Tracker::new(client.producers().failure_log())),
             client,
             memory: Memory::new(config.buffer_memory, config.effective_batch_size()),
             config,
             transactional_id,
             commit_route: CommitRoute::default(),
-            tracker: Arc::default(),
             topics: Topics::default(),
             dispatch: Arc::default(),
             identity: Mutex::new(identity),

@@ -1,7 +1,8 @@
 //! Tracks the batches without an outcome, for which `flush` waits, and what became of the others.
 
-use super::delivery::{BatchState, UnreadFailure};
+use super::delivery::{BatchState, UnreadFailures};
 use super::error::DeliveryError;
+use super::failure_log::FailureLog;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,7 +16,7 @@ pub(crate) struct Tracker {
     state: Mutex<State>,
     /// Notified when the last batch gets its outcome.
     pub(crate) emptied: Notify,
-    unread_failure: UnreadFailure,
+    unread_failures: Arc<UnreadFailures>,
 }
 
 /// The outcomes of all records, or of the records of one transaction.
@@ -49,8 +50,13 @@ pub(crate) struct Tracked {
 }
 
 impl Tracker {
+    pub(crate) fn new(log: Arc<FailureLog>) -> Tracker {
+        let unread_failures = Arc::new(UnreadFailures { first: Mutex::default(), log });
+        Tracker { state: Mutex::default(), emptied: Notify::new(), unread_failures }
+    }
+
     pub(crate) fn track(self: &Arc<Tracker>, batch: &Arc<BatchState>) -> Tracked {
-        batch.report_unread_to(&self.unread_failure);
+        batch.report_unread_to(&self.unread_failures);
         let mut state = self.lock();
         let id = state.next;
         state.next += 1;
@@ -61,7 +67,7 @@ impl Tracker {
 
     /// The first failure since the last call whose delivery was dropped unread.
     pub(crate) fn take_unread_failure(&self) -> Option<DeliveryError> {
-        self.unread_failure.lock().take()
+        self.unread_failures.first.lock().take()
     }
 
     /// The batches that have no outcome at this moment.
@@ -128,7 +134,7 @@ impl Tracker {
 impl Drop for Tracker {
     /// The producer has ended, so no later failure may come that would log the last ones.
     fn drop(&mut self) {
-        super::failure_log::flush();
+        self.unread_failures.log.flush();
     }
 }
 

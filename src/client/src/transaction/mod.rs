@@ -18,6 +18,7 @@ pub use config::TransactionalProducerConfig;
 pub use error::{AbortReason, TransactionError};
 
 use crate::consumer::{OffsetsToSend, SentOffsets};
+use crate::ids::random_number;
 use crate::producer::{Identity, Outcomes};
 use crate::{
     Client, ClientError, CommitError, Consumer, Delay, DelayedDelivery, DelayedRecord, Delivery,
@@ -165,14 +166,13 @@ impl TransactionalProducer {
         let identity = coordinator.init_producer(None).await?;
         let producer = Producer::start_transactional(client, producer, id);
         let next = Next::Ready(identity);
-        let (runtime, life) = (Handle::current(), rand::random());
         Ok(TransactionalProducer {
             producer,
             coordinator,
-            runtime,
+            runtime: Handle::current(),
             next,
             last_commit: None,
-            life,
+            life: random_number(),
             commits_sent: 0,
             used_at: Instant::now(),
             renew_after,
