@@ -126,7 +126,7 @@ async fn look_up_brokers(client: &WeakClient, last_answered: Option<&Arc<str>>) 
     let answers = Vec::from_iter(join_all(calls).await.into_iter().flatten());
     let client = client.upgrade()?;
     let own = answers.iter().find(|(_, answer)| client.channels().is_own_cluster(&answer.cluster_id));
-    let is_bootstrap = |endpoint: &str| client.config().bootstrap.iter().any(|named| named == endpoint);
+    let is_bootstrap = |endpoint: &str| client.config().is_bootstrap(endpoint);
     let is_at_last_address = |id: &str| {
         last_answered
             .is_some_and(|last| answers.iter().any(|(at, answer)| at == last && answer.cluster_id == id))

@@ -315,6 +315,7 @@ impl Client {
     /// Advertised addresses that seem closed come last.
     pub(crate) fn endpoints(&self) -> Vec<Arc<str>> {
         let mut endpoints = self.inner.metadata.endpoints();
+        endpoints.retain(|endpoint| self.config().may_connect_to(endpoint));
         for endpoint in &self.inner.bootstrap {
             if !endpoints.contains(endpoint) {
                 endpoints.push(Arc::clone(endpoint));

@@ -31,6 +31,10 @@ use thalweg_tls::Tls;
 pub struct ClientConfig {
     /// The first brokers to contact, each as `host:port`. They name the other brokers (`bootstrap.servers`).
     pub bootstrap: Vec<String>,
+    /// Whether the client connects only to the [`bootstrap`](Self::bootstrap) addresses, and never to those that
+    /// the brokers advertise. The broker there forwards the records of other leaders, which is slower. Use this
+    /// behind a load balancer or a forwarded port. Default `false`.
+    pub bootstrap_only: bool,
     /// The name of this program in the brokers' logs (`client.id`). Default `thalweg-client`.
     pub client_id: String,
     /// Time limit for [`Client::connect`](crate::Client::connect). It also limits each TCP connection to a
@@ -64,6 +68,7 @@ impl ClientConfig {
     pub fn new(bootstrap: impl IntoIterator<Item = impl Into<String>>) -> ClientConfig {
         ClientConfig {
             bootstrap: bootstrap.into_iter().map(Into::into).collect(),
+            bootstrap_only: false,
             client_id: "thalweg-client".to_owned(),
             connect_timeout: Duration::from_secs(5),
             request_timeout: Duration::from_secs(30),
@@ -75,6 +80,16 @@ impl ClientConfig {
             allow_plaintext_credentials: false,
             rack: None,
         }
+    }
+
+    /// Whether this is one of the bootstrap addresses.
+    pub(crate) fn is_bootstrap(&self, endpoint: &str) -> bool {
+        self.bootstrap.iter().any(|named| named == endpoint)
+    }
+
+    /// Whether the client may connect to this address.
+    pub(crate) fn may_connect_to(&self, endpoint: &str) -> bool {
+        !self.bootstrap_only || self.is_bootstrap(endpoint)
     }
 }
 
@@ -120,6 +135,7 @@ impl From<Isolation> for crate::proto::IsolationLevel {
 }
 
 crate::setters::setters!(ClientConfig {
+    bootstrap_only: bool,
     text client_id,
     connect_timeout: Duration,
     request_timeout: Duration,

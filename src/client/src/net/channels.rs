@@ -149,6 +149,9 @@ impl Channels {
         purpose: Purpose,
         endpoint: &Arc<str>,
     ) -> Result<BrokerChannel, ConfigError> {
+        if !self.config.may_connect_to(endpoint) {
+            return Err(ConfigError::new("bootstrap_only", format!("{endpoint} is not a bootstrap address")));
+        }
         self.check_token_to(endpoint)?;
         Ok(BrokerChannel {
             channel: self.channel(purpose, endpoint)?,

@@ -42,12 +42,19 @@ impl Reach {
 impl Client {
     /// Like [`Reach::closed_at`]. An address that the user has named is never taken for closed.
     pub(crate) fn closed_at(&self, endpoint: &Arc<str>) -> Option<Instant> {
-        let is_named = self.config().bootstrap.iter().any(|named| **named == **endpoint);
-        self.channels().reach(endpoint).closed_at().filter(|_| !is_named)
+        if self.config().is_bootstrap(endpoint) {
+            return None;
+        }
+        self.channels().reach(endpoint).closed_at()
     }
 
     /// Where to open a stream for the partitions of the leader at this address, and with which routing.
     pub(crate) fn route(&self, leader: &Arc<str>) -> (Arc<str>, Routing) {
+        if !self.config().may_connect_to(leader)
+            && let Some(via) = self.endpoints().into_iter().next()
+        {
+            return (via, Routing::AnyBroker);
+        }
         let is_closed = self.closed_at(leader).is_some_and(|at| at.elapsed() < RETRY_AFTER);
         let answers = |endpoint: &Arc<str>| self.channels().reach(endpoint).has_answered();
         match is_closed.then(|| self.endpoints().into_iter().find(answers)).flatten() {
