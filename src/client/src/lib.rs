@@ -15,6 +15,7 @@
 //! | [`Producer`] | [`Client::producer`] | sends records |
 //! | [`TransactionalProducer`] | [`Client::transactional_producer`] | writes records and consumer offsets atomically |
 //! | [`Consumer`] | [`Client::consumer`] | reads topics as a member of a consumer group |
+//! | [`Worker`] | [`Client::worker`] | handles the jobs of a queue |
 //! | [`PartitionReader`] | [`Client::reader`] | reads chosen partitions without a group |
 //! | [`Table`] | [`Client::table`] | keeps the latest record of each key in memory |
 //! | [`Admin`] | [`Client::admin`] | manages topics, groups and the cluster |
@@ -133,7 +134,10 @@ pub use producer::{
     Partitioner, PartitionerFn, Producer, ProducerConfig, ProducerInterceptor, ProducerRecord, Record,
     RecordMetadata, SendError, Serializer, TypedProducer, message_id, serializers,
 };
-pub use queue::{Job, JobError, JobPosition, Worker, WorkerConfig, WorkerNotice};
+pub use queue::{
+    Job, JobError, JobId, JobLock, JobPosition, Worker, WorkerConfig, WorkerEvent, WorkerNotice,
+    WorkerSession,
+};
 pub use raw::{RawAck, RawProduceStream};
 pub use reader::{
     Bookmark, Chunk, ChunkRecords, ChunkTopic, OffsetReset, PartitionReader, ReadError, ReaderConfig,

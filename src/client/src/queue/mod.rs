@@ -1,12 +1,19 @@
 //! [`Worker`]: runs a handler for each record of a queue.
+//!
+//! ```text
+//!   handlers, or the application ── next, settle ──► WorkerSession ◄── events, outcomes ──► run ── Link ──► broker
+//! ```
 
 mod handlers;
+mod held;
 mod link;
 mod notice;
 mod run;
+mod session;
 mod settlements;
 
 pub use notice::{JobPosition, WorkerNotice};
+pub use session::{JobId, JobLock, WorkerEvent, WorkerSession};
 
 use crate::setters::setters;
 use crate::trace::JobSpan;
@@ -26,7 +33,7 @@ pub struct WorkerConfig {
     pub group: String,
     /// The topics to read.
     pub topics: Vec<String>,
-    /// How many handlers run at the same time. Default 1; at most 10,000.
+    /// How many jobs run at the same time. Default 1; at most 10,000.
     pub concurrency: usize,
     /// The duration of a lock. Records wait this long if the worker dies. Default: the queue's setting.
     pub lock: Option<Duration>,
@@ -185,6 +192,14 @@ impl Worker {
         Worker { listener: Some(Arc::new(listener)), ..self }
     }
 
+    /// Starts the worker as a task, without a handler: the application takes the jobs from the session, and settles
+    /// them. Call this within a Tokio runtime.
+    pub fn start(&self) -> Result<WorkerSession, ClientError> {
+        let (session, serve) = WorkerSession::open(self.clone())?;
+        tokio::spawn(serve);
+        Ok(session)
+    }
+
     /// Calls `handler` for each record, and runs the returned future as a task. Its lock is renewed meanwhile. `Ok`
     /// accepts the record, and a panic counts as [`JobError::failed`]. The worker connects again after errors that may
     /// pass, and returns others.
@@ -217,7 +232,7 @@ impl Worker {
                 tasks.spawn(span.run(handler(job)))
             }
         };
-        run::run(self, stop, spawn).await
+        handlers::run(self, stop, spawn).await
     }
 
     /// Like [`run_until`](Self::run_until), for a handler that computes or uses blocking I/O. It runs on the
@@ -238,7 +253,7 @@ impl Worker {
                 Some(span) => span.run_blocking(|| handler(job)),
             })
         };
-        run::run(self, stop, spawn).await
+        handlers::run(self, stop, spawn).await
     }
 
     fn begin_span(&self, job: &Job) -> Option<JobSpan> {

@@ -1,10 +1,11 @@
-//! The loop of a worker: starts handlers, renews their locks, and sends their settlements. Handlers and locks
+//! The loop of a worker: hands out jobs, renews their locks, and sends their settlements. Jobs and locks
 //! outlive a stream.
 
-use super::handlers::{Ended, Handlers, Spawn, TIMED_OUT};
+use super::held::{Ended, HeldJobs, TIMED_OUT};
 use super::link::Link;
+use super::session::Application;
 use super::settlements::{Finished, Locked, ranges, renewals};
-use super::{Job, JobError, Worker, WorkerNotice};
+use super::{Job, JobError, JobId, Worker, WorkerEvent, WorkerNotice};
 use crate::ClientError;
 use crate::proto::work_response::Event;
 use crate::proto::{self, Settlement};
@@ -29,6 +30,7 @@ const MIN_RENEWAL_INTERVAL: Duration = Duration::from_millis(100);
 
 struct Run<'a> {
     worker: &'a Worker,
+    application: &'a mut Application,
     link: Option<Link>,
     /// The streams that have ended without a message, in a row.
     failures: u32,
@@ -36,7 +38,7 @@ struct Run<'a> {
     credit: usize,
     /// How many more jobs may begin.
     jobs_left: u64,
-    handlers: Handlers,
+    held: HeldJobs,
     /// The outcomes that are not sent yet.
     finished: Vec<Finished>,
     /// The settlements that are not answered, by their id. A new stream sends them again.
@@ -50,19 +52,14 @@ struct Run<'a> {
     renew_at: Option<Instant>,
 }
 
-pub(super) async fn run(
-    worker: &Worker,
-    stop: impl Future<Output = ()>,
-    mut spawn: impl Spawn,
-) -> Result<(), ClientError> {
-    worker.config.check()?;
-    let mut run = Run::new(worker);
+pub(super) async fn run(worker: &Worker, application: &mut Application) -> Result<(), ClientError> {
+    let mut stop = std::pin::pin!(application.stop.clone().cancelled_owned());
+    let mut run = Run::new(worker, application);
     let mut opening: Option<BoxFuture<'_, _>> = None;
-    let mut stop = std::pin::pin!(stop.fuse());
     let mut give_up_at = None;
     loop {
         run.send();
-        let is_done = run.jobs_left == 0 && run.handlers.count() == 0;
+        let is_done = run.jobs_left == 0 && run.held.count() == 0;
         let is_settled = run.finished.is_empty() && run.unanswered.is_empty();
         match &mut run.link {
             None if is_done && is_settled => return Ok(()),
@@ -71,20 +68,18 @@ pub(super) async fn run(
             Some(_) => {}
         }
         give_up_at = give_up_at.or(is_done.then(|| Instant::now() + worker.client.config().request_timeout));
-        let next_deadline = run.handlers.next_deadline();
+        let next_deadline = run.held.next_deadline();
         tokio::select! {
             biased;
             () = &mut stop, if run.jobs_left > 0 => run.jobs_left = 0,
             Some(()) = OptionFuture::from(next_deadline.map(sleep_until)) => run.time_out(),
             Some(()) = OptionFuture::from(run.renew_at.map(sleep_until)) => run.renew(),
-            Some(ended) = run.handlers.next_ended() => {
-                // Handlers that end at the same time share a message.
+            Some(ended) = run.application.outcomes.recv() => {
+                // Jobs that end at the same time share a message.
                 tokio::task::yield_now().await;
                 run.finish(ended);
             }
-            Some(event) = OptionFuture::from(run.link.as_mut().map(Link::next)) => {
-                run.receive(event, &mut spawn)?;
-            }
+            Some(event) = OptionFuture::from(run.link.as_mut().map(Link::next)) => run.receive(event)?,
             Some(opened) = OptionFuture::from(opening.as_mut()) => {
                 opening = None;
                 run.begin(opened?);
@@ -98,14 +93,15 @@ pub(super) async fn run(
 }
 
 impl<'a> Run<'a> {
-    fn new(worker: &'a Worker) -> Run<'a> {
+    fn new(worker: &'a Worker, application: &'a mut Application) -> Run<'a> {
         Run {
             worker,
+            application,
             link: None,
             failures: 0,
             credit: 0,
             jobs_left: worker.config.max_jobs.unwrap_or(u64::MAX),
-            handlers: Handlers::default(),
+            held: HeldJobs::default(),
             finished: Vec::new(),
             unanswered: BTreeMap::new(),
             renewing: BTreeMap::new(),
@@ -129,14 +125,10 @@ impl<'a> Run<'a> {
         self.renew();
     }
 
-    fn receive(
-        &mut self,
-        event: Result<Option<Event>, ClientError>,
-        spawn: &mut impl Spawn,
-    ) -> Result<(), ClientError> {
+    fn receive(&mut self, event: Result<Option<Event>, ClientError>) -> Result<(), ClientError> {
         match event {
             Ok(Some(Event::Delivered(delivered))) => {
-                delivered.deliveries.into_iter().for_each(|delivery| self.start(delivery, spawn))
+                delivered.deliveries.into_iter().for_each(|delivery| self.start(delivery))
             }
             Ok(Some(Event::Settled(settled))) => self.answered(settled)?,
             Ok(Some(Event::Started(_))) => {}
@@ -151,7 +143,7 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    fn start(&mut self, delivery: proto::Delivery, spawn: &mut impl Spawn) {
+    fn start(&mut self, delivery: proto::Delivery) {
         let now = Instant::now();
         let topic = Arc::<str>::from(delivery.topic);
         let deadline = delivery.timeout_ms.map(|ms| now + Duration::from_millis(ms.into()));
@@ -173,13 +165,18 @@ impl<'a> Run<'a> {
                 self.finished.push((locked, Err(JobError::not_begun())));
             } else {
                 self.jobs_left -= 1;
-                self.handlers.start(spawn, job, locked, deadline);
+                if let Some(id) = self.held.add(&job, locked, deadline) {
+                    self.application.give(id, job);
+                }
             }
         }
     }
 
-    fn finish(&mut self, ended: Ended) {
-        for (locked, result) in self.handlers.outcomes(ended) {
+    /// Takes this outcome, and all others that have arrived.
+    fn finish(&mut self, first: (JobId, Ended)) {
+        let others = std::iter::from_fn(|| self.application.outcomes.try_recv().ok());
+        for (id, ended) in std::iter::once(first).chain(others) {
+            let Some((locked, result)) = self.held.end(id, ended) else { continue };
             if result.as_ref().is_err_and(|error| error.pause > Some(MAX_PAUSE)) {
                 self.worker.notify(WorkerNotice::PauseShortened(locked.at.clone()));
             }
@@ -187,9 +184,10 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Cancels the overdue jobs. Each is released when its task has ended.
+    /// Reports the overdue jobs. Each is released when the application has ended it.
     fn time_out(&mut self) {
-        for job in self.handlers.time_out(Instant::now()) {
+        for (id, job) in self.held.time_out(Instant::now()) {
+            self.application.tell(WorkerEvent::TimedOut(id));
             self.worker.notify(WorkerNotice::TimedOut(job));
         }
     }
@@ -242,17 +240,18 @@ impl<'a> Run<'a> {
             }
         }
         self.send_renewals(&singles);
-        for job in self.handlers.lose(&lost, self.worker.config.cancel_lost_jobs) {
+        for (id, job) in self.held.lose(&lost) {
+            self.application.tell(WorkerEvent::LockLost(id));
             self.worker.notify(WorkerNotice::LockLost(job));
         }
     }
 
-    /// Sends the new settlements, and credit for the free handlers.
+    /// Sends the new settlements, and credit for further jobs.
     fn send(&mut self) {
         let Some(link) = self.link.as_ref().filter(|_| self.unanswered.len() < MAX_UNANSWERED) else {
             return;
         };
-        let idle = self.worker.config.concurrency.saturating_sub(self.handlers.count());
+        let idle = self.worker.config.concurrency.saturating_sub(self.held.count());
         let free = (idle as u64).min(self.jobs_left) as usize;
         let mut credit = free.saturating_sub(self.credit);
         self.credit += credit;
@@ -268,7 +267,7 @@ impl<'a> Run<'a> {
 
     /// Renews the locks that have no settlement yet.
     fn renew(&mut self) {
-        let held = self.handlers.held().chain(self.finished.iter().map(|(locked, _)| locked));
+        let held = self.held.locks().chain(self.finished.iter().map(|(locked, _)| locked));
         let renewals = renewals(held.cloned());
         let late_by = self.renew_at.take().map_or(Duration::ZERO, |due| due.elapsed());
         if renewals.is_empty() {
