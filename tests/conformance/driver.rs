@@ -1,8 +1,9 @@
 //! The driver of the conformance suite for the Rust SDK. `docs/internals/conformance.md` describes the jobs and the
-//! events. The SDK's consumer has no handlers, so this program retries its failed records itself.
+//! events.
 
 mod administration;
 mod avro;
+mod groups;
 mod tables;
 
 use base64::Engine;
@@ -11,7 +12,7 @@ use opentelemetry_sdk::propagation::{BaggagePropagator, TraceContextPropagator};
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use serde_json::{Value, json};
 use std::path::Path;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use thalweg_client::testing::{DevServer, make_record};
@@ -20,16 +21,13 @@ use thalweg_client::trace::opentelemetry::propagation::TextMapCompositePropagato
 use thalweg_client::trace::opentelemetry::trace::{FutureExt, TraceContextExt};
 use thalweg_client::trace::opentelemetry::{Context, KeyValue, global};
 use thalweg_client::{
-    Client, ClientConfig, ClientError, CommitError, Consumer, ConsumerConfig, ConsumerError, ConsumerRecord,
-    Delay, DeliveryError, ErrorCode, Header, Isolation, Job, JobError, NewTopic, Offset, OffsetReset,
-    PartitionId, Producer, ProducerConfig, ProducerRecord, ReadError, ReaderConfig, Record, SendError, Start,
-    Timestamp, Tls, Token, Transaction, TransactionError, TransactionalProducer, WorkerConfig, proto, trace,
+    Client, ClientConfig, ClientError, CommitError, ConsumerError, Delay, DeliveryError, Header, Isolation,
+    Job, JobError, NewTopic, Offset, PartitionId, Producer, ProducerConfig, ProducerRecord, ReadError,
+    ReaderConfig, Record, SendError, Start, Timestamp, Tls, Token, Transaction, TransactionError,
+    WorkerConfig, proto, trace,
 };
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
-
-/// How often a record that fails is handled.
-const ATTEMPTS: usize = 3;
 
 /// The fields of the events `error` and `failed`.
 struct Failure(Value);
@@ -104,7 +102,7 @@ async fn run(mut job: Value) -> Result<(), Failure> {
         "avro" => driver.avro().await,
         "topics" => driver.topics().await,
         "testing" => {
-            handle(&make_record("made")).await;
+            groups::handle(&make_record("made")).await.expect("the record is handled");
             let topics = driver.client.admin().list_topics().await?.len();
             emit("server", json!({"address": driver.text("addresses"), "topics": topics}));
             Ok(())
@@ -134,27 +132,6 @@ fn describe<'a>(
         "partition": partition.get(), "offset": offset.get(), "timestamp_ms": timestamp.0, "key": encode(key),
         "value": encode(value), "headers": headers, "trace_id": span.map(|span| span.trace_id().to_string()),
     })
-}
-
-fn headers_of(record: &ConsumerRecord) -> impl Iterator<Item = Header<'_>> {
-    record.headers.iter().map(|header| Header { key: &header.key, value: header.value.as_deref() })
-}
-
-/// Returns whether the record was handled.
-async fn handle(record: &ConsumerRecord) -> bool {
-    let position = (record.partition, record.offset, record.timestamp);
-    let fields = describe(position, (record.key.as_deref(), record.value.as_deref()), headers_of(record));
-    emit("began", fields.clone());
-    let text = String::from_utf8_lossy(record.value.as_deref().unwrap_or_default());
-    match text.splitn(3, ' ').collect::<Vec<_>>()[..] {
-        ["fail", ..] => return false,
-        ["sleep", ms, ..] => {
-            tokio::time::sleep(Duration::from_millis(ms.parse().expect("milliseconds"))).await
-        }
-        _ => {}
-    }
-    emit("finished", fields);
-    true
 }
 
 async fn handle_job(job: Job) -> Result<(), JobError> {
@@ -383,102 +360,6 @@ impl Driver {
             emit("answer", answer);
         }
         Ok(())
-    }
-
-    fn join(&self, commits: bool) -> Result<Consumer, Failure> {
-        let mut config = ConsumerConfig::new(self.text("group")).enable_auto_commit(commits);
-        if self.job["latest"] == true {
-            config.offset_reset = OffsetReset::Latest;
-        }
-        config.instance_id = self.job["instance_id"].as_str().map(str::to_owned);
-        config.auto_commit_interval = self.time("commit_interval_ms").unwrap_or(config.auto_commit_interval);
-        config.max_poll_interval = self.time("job_timeout_ms").unwrap_or(config.max_poll_interval);
-        config.session_timeout = self.time("session_timeout_ms").unwrap_or_default();
-        config.max_poll_records = 50;
-        let mut consumer = self.client.consumer(config)?;
-        consumer.subscribe([self.text("topic")])?;
-        Ok(consumer)
-    }
-
-    async fn consume(&self) -> Result<(), Failure> {
-        let (mut stop, mut consumer) = (pin!(terminated()), self.join(true)?);
-        loop {
-            let record = tokio::select! {
-                biased;
-                _ = &mut stop => return Ok(consumer.close().await?),
-                record = consumer.next() => match record {
-                    // The process was frozen for longer than `max_poll_interval`. The next call joins again.
-                    Err(error) if error.code() == Some(ErrorCode::UnknownMember) => continue,
-                    other => other?,
-                },
-            };
-            if let Err(failure) = self.retry(&record).await {
-                // Otherwise `close` commits the record.
-                consumer.seek(&record.at(), Start::Offset(record.offset)).await?;
-                consumer.commit().await?;
-                consumer.close().await?;
-                return Err(failure);
-            }
-        }
-    }
-
-    async fn retry(&self, record: &ConsumerRecord) -> Result<(), Failure> {
-        for _ in 0..if self.job["loop"] == true { 1 } else { ATTEMPTS } {
-            if handle(record).await {
-                return Ok(());
-            }
-        }
-        let Some(topic) = self.job["dead_letter"].as_str() else {
-            return Err(Failure(json!({"code": "HANDLER_FAILED"})));
-        };
-        let (partition, offset) = (record.partition.to_string(), record.offset.to_string());
-        let origin = [
-            ("thalweg-dead-letter-topic", record.topic.as_str()),
-            ("thalweg-dead-letter-partition", &partition),
-            ("thalweg-dead-letter-offset", &offset),
-            ("thalweg-dead-letter-error", "on purpose"),
-        ];
-        let origin = origin.map(|(key, value)| Header { key: key.as_bytes(), value: Some(value.as_bytes()) });
-        let headers: Vec<_> = headers_of(record).chain(origin).collect();
-        let (key, value) = (record.key.as_deref(), record.value.as_deref());
-        let producer = self.client.producer(ProducerConfig::default()).await?;
-        producer
-            .send(ProducerRecord { key, value, headers: &headers, ..ProducerRecord::new(topic) })
-            .await?
-            .await?;
-        Ok(())
-    }
-
-    async fn transform(&self) -> Result<(), Failure> {
-        let (mut stop, mut consumer) = (pin!(terminated()), self.join(false)?);
-        let mut producer = self.client.transactional_producer(self.text("transactional_id")).await?;
-        loop {
-            let records = tokio::select! {
-                biased;
-                _ = &mut stop => return Ok(consumer.close().await?),
-                records = consumer.poll(Duration::from_secs(1)) => records?,
-            };
-            match self.copy(&mut producer, &consumer, &records).await {
-                Err(error) if error.retriable() => consumer.seek_to_committed(),
-                outcome => outcome?,
-            }
-        }
-    }
-
-    async fn copy(
-        &self,
-        producer: &mut TransactionalProducer,
-        consumer: &Consumer,
-        records: &[ConsumerRecord],
-    ) -> Result<(), TransactionError> {
-        let mut transaction = producer.begin().await?;
-        for record in records {
-            let copy = Record::new(self.text("to")).partition(record.partition.get());
-            transaction.send(copy.value(record.value.as_deref().unwrap_or_default())).await?;
-            handle(record).await;
-        }
-        transaction.send_offsets(consumer).await?;
-        transaction.commit().await
     }
 
     async fn work(&self) -> Result<(), Failure> {

@@ -139,7 +139,9 @@ def notices(trial: Trial) -> None:
     second.stop()
     first.wait("assigned", 2)
     proxy.reset()
-    first.wait("assigned", 3)
+    # A member of the Rust SDK keeps its partitions when a connection breaks.
+    if trial.library != "rust":
+        first.wait("assigned", 3)
     first.wait_until("all records are finished", lambda: len(first.values() + second.values()) >= len(values))
     expect(sorted(first.stop().values() + second.values()), values, "finished records")
     for member in (first, second):

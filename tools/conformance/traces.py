@@ -79,10 +79,10 @@ def baggage(trial: Trial) -> None:
     trial.cluster.run(f"produce {trial.name}", "none\n")
     expected = {"new": "small", "old": "small", "own trace": "small", "own baggage": "own", "none": None}
     with_spans: Json = {"spans": True, "variables": otel_sdk(trial.library)}
-    ways: list[tuple[str, Json]] = [("work", {})]
-    # The Rust SDK's consumer has no handlers, and its driver always makes spans.
+    ways: list[tuple[str, Json]] = [("work", {}), ("consume", {})]
+    # The driver of the Rust SDK always makes spans.
     if trial.library != "rust":
-        ways += [("work", with_spans), ("consume", {}), ("consume", with_spans)]
+        ways += [("work", with_spans), ("consume", with_spans)]
     for number, (job, options) in enumerate(ways):
         driver = trial.start(job, baggage=True, group=f"{trial.name}-{number}", **options)
         tenants = {text(event): event.get("tenant") or None for event in driver.wait("finished", len(expected))}

@@ -14,7 +14,8 @@
 //! |---|---|---|
 //! | [`Producer`] | [`Client::producer`] | sends records |
 //! | [`TransactionalProducer`] | [`Client::transactional_producer`] | writes records and consumer offsets atomically |
-//! | [`Consumer`] | [`Client::consumer`] | reads topics as a member of a consumer group |
+//! | [`Processor`] | [`Client::processor`] | runs a handler as a member of a consumer group, with retries and dead letters |
+//! | [`Consumer`] | [`Client::consumer`] | polls topics as a member of a consumer group, as in Kafka |
 //! | [`Worker`] | [`Client::worker`] | handles the jobs of a queue |
 //! | [`PartitionReader`] | [`Client::reader`] | reads chosen partitions without a group |
 //! | [`Table`] | [`Client::table`] | keeps the latest record of each key in memory |
@@ -48,9 +49,35 @@
 //! # }
 //! ```
 //!
-//! # Read with a consumer group
+//! # Handle records in a consumer group
 //!
-//! The members of a group share the partitions. Each partition continues at the group's committed offset.
+//! The members of a group share the partitions. Each partition continues at the group's committed offset. A
+//! [`Processor`] calls your handler, and commits a record only when it is finished:
+//!
+//! ```no_run
+//! use thalweg_client::{Client, HandlerError, ProcessorConfig};
+//!
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let client = Client::connect("127.0.0.1:9292").await?;
+//! // Four partitions at a time. After three failed attempts, a record goes to the other topic.
+//! let config = ProcessorConfig::new("greeters", ["greetings"]).concurrency(4).dead_letter("bad-greetings");
+//! let processor = client.processor(config)?;
+//! processor
+//!     .run(|record| async move {
+//!         let value = record.value.ok_or(HandlerError::permanent("the greeting is missing"))?;
+//!         println!("{}", str::from_utf8(&value)?);
+//!         Ok(())
+//!     })
+//!     .await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! With [`Processor::start`] and [`Worker::start`], your own threads take the records and report their outcomes.
+//!
+//! # Poll in a consumer group
+//!
+//! A [`Consumer`] leaves the loop to you:
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -121,9 +148,10 @@ pub use admin::{Admin, BrokerReport, NewTopic, PartitionOffsets};
 pub use client::Client;
 pub use config::{ClientConfig, Isolation, Start};
 pub use consumer::{
-    CommitError, Consumer, ConsumerConfig, ConsumerError, ConsumerInterceptor, ConsumerRecord,
-    DeserializeError, Deserializer, OffsetAndMetadata, OffsetCommitter, Rebalance, RebalanceListener,
-    RecordHeader, TypedConsumer, TypedRecord,
+    Batching, CommitError, Consumer, ConsumerConfig, ConsumerError, ConsumerInterceptor, ConsumerRecord,
+    DeserializeError, Deserializer, HandlerError, Health, OffsetAndMetadata, OffsetCommitter,
+    PartitionChange, Processor, ProcessorConfig, ProcessorError, ProcessorSession, Rebalance,
+    RebalanceListener, RecordHeader, Ticket, TypedConsumer, TypedRecord, Work,
 };
 pub use error::{ClientError, ConfigError};
 pub use filtered_reader::FilteredReader;

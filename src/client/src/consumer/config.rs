@@ -2,16 +2,18 @@
 
 use super::hooks::{ConsumerInterceptor, RebalanceListener};
 use crate::reader::ReaderConfig;
-use crate::{ConfigError, Isolation, OffsetReset};
+use crate::{Client, ConfigError, Isolation, OffsetReset};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
+use thalweg_types::TopicName;
 use thalweg_types::group::member::Timeouts;
 use thalweg_types::group::timeouts::{
     DEFAULT_REBALANCE_TIMEOUT, DEFAULT_SESSION_TIMEOUT, REBALANCE_TIMEOUTS, SESSION_TIMEOUTS,
 };
-use thalweg_types::group::{Assignor, GroupId, InstanceId, MemberId};
+use thalweg_types::group::{Assignor, GroupId, InstanceId, MemberId, Subscription};
 
 /// Settings of a [`Consumer`](super::Consumer). The name of Kafka's setting stands in parentheses.
 ///
@@ -166,6 +168,25 @@ impl ConsumerConfig {
             return Err(ConfigError::new("auto_commit_interval", reason));
         }
         Ok((group, instance))
+    }
+
+    pub(super) fn subscription(
+        &self,
+        client: &Client,
+        topics: BTreeSet<TopicName>,
+        pattern: Option<String>,
+    ) -> Result<Subscription, ConfigError> {
+        if topics.is_empty() && pattern.is_none() {
+            return Err(ConfigError::new("topics", "name at least one topic, or a pattern"));
+        }
+        if self.group.is_none() {
+            return Err(ConfigError::new(
+                "group",
+                "a subscription needs a group; name one, or assign partitions",
+            ));
+        }
+        let rack = self.rack.as_deref().or(client.config().rack.as_deref()).map(Arc::from);
+        Ok(Subscription { topics, pattern, rack, assignor: self.assignor.clone(), reader: None })
     }
 
     pub(super) fn timeouts(&self) -> Timeouts {

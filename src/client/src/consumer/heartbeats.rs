@@ -130,6 +130,11 @@ impl Shared {
         status.failure.clone().filter(|_| status.epoch.is_none())
     }
 
+    /// The error of the last heartbeat, if it has failed.
+    pub(super) fn heartbeat_failure(&self) -> Option<Refusal> {
+        self.status().failure.clone()
+    }
+
     /// The application waits for records.
     pub(super) fn application_waits(&self) {
         self.busy_since.store(0, Ordering::Release);

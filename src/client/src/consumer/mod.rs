@@ -21,6 +21,7 @@ mod hooks;
 mod manual_assignment;
 mod missing_topics;
 mod offset_committer;
+mod processor;
 mod rebalance;
 mod received;
 mod records;
@@ -35,6 +36,10 @@ pub use config::ConsumerConfig;
 pub use error::{CommitError, ConsumerError};
 pub use hooks::{ConsumerInterceptor, OffsetAndMetadata, Rebalance, RebalanceListener};
 pub use offset_committer::OffsetCommitter;
+pub use processor::{
+    Batching, HandlerError, Health, PartitionChange, Processor, ProcessorConfig, ProcessorError,
+    ProcessorSession, Ticket, Work,
+};
 pub(crate) use records::Decoding;
 pub use records::{ConsumerRecord, RecordHeader};
 pub(crate) use start_offsets::{by_topic, fetch_committed};
@@ -45,7 +50,6 @@ pub use typed::{DeserializeError, Deserializer, TypedConsumer, TypedRecord};
 
 use crate::admin::resolve;
 use crate::client::Client;
-use crate::ids::{random_id, random_number};
 use crate::reader::{PartitionReader, TopicChange};
 use crate::trace::{Receiver, Receiving, process};
 use crate::{Chunk, ClientError, ConfigError, Start, proto};
@@ -60,7 +64,8 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
-use thalweg_types::group::{MemberEpoch, MemberId, Membership, Position, Positions, Subscription};
+use thalweg_types::group::member::Timeouts;
+use thalweg_types::group::{MemberEpoch, Membership, Position, Positions, Subscription};
 use thalweg_types::{Offset, Refusal, TopicId, TopicName, TopicPartition};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -70,7 +75,7 @@ use wire::Identity;
 ///
 /// The group divides the partitions among its members. The consumer reads its partitions from their leaders
 /// and commits its offsets to the group. Each record reaches some member at least once, and in order within
-/// its partition.
+/// its partition. For a handler with concurrency, retries and dead letters, use a [`Processor`].
 ///
 /// - [`subscribe`](Self::subscribe) joins the group. With [`assign`](Self::assign), the application chooses
 ///   the partitions itself, and the consumer is not a member.
@@ -156,6 +161,48 @@ struct Owned {
     begin: Option<Offset>,
 }
 
+impl Member {
+    /// Starts the heartbeat task.
+    fn join(
+        client: &Client,
+        identity: &Arc<Identity>,
+        shared: &Arc<Shared>,
+        subscription: Subscription,
+        timeouts: Timeouts,
+    ) -> Member {
+        let (commands, queue) = mpsc::unbounded_channel();
+        let (notified, notices) = mpsc::unbounded_channel();
+        shared.application_works();
+        let membership = Membership::new(
+            identity.member.clone(),
+            identity.instance.clone(),
+            subscription,
+            timeouts,
+            shared.now(),
+        );
+        let task = Heartbeats::new(
+            client.clone(),
+            Arc::clone(identity),
+            membership,
+            Arc::clone(shared),
+            queue,
+            notified,
+        );
+        tokio::spawn(task.run());
+        Member { commands, notices }
+    }
+}
+
+/// Checks the names of the topics to subscribe to.
+fn topic_names(
+    topics: impl IntoIterator<Item = impl AsRef<str>>,
+) -> Result<BTreeSet<TopicName>, ConfigError> {
+    let name = |topic: &str| {
+        TopicName::new(topic).map_err(|error| ConfigError::new("topics", format!("{topic:?}: {error}")))
+    };
+    topics.into_iter().map(|topic| name(topic.as_ref())).collect()
+}
+
 impl Mode {
     /// The next event of the heartbeat task, if one is waiting.
     fn try_notice(&mut self) -> Option<Notice> {
@@ -183,22 +230,9 @@ impl Drop for BusyGuard {
 
 impl Consumer {
     pub(crate) fn new(client: Client, mut config: ConsumerConfig) -> Result<Consumer, ClientError> {
-        let (group, instance) = config.check()?;
+        let identity = Identity::new(&client, &config)?;
         // Without a group there is nothing to commit to.
-        config.enable_auto_commit &= group.is_some();
-        let default_id = || format!("{}-{}", client.config().client_id, random_id());
-        let member_id = config.member_id.clone().unwrap_or_else(default_id);
-        let member = MemberId::new(&member_id).or_else(|_| MemberId::new(&random_id()));
-        let member = member.map_err(|_| ClientError::Protocol("the random member id is not legal"))?;
-        let identity = Arc::new(Identity {
-            group,
-            member,
-            life: random_number(),
-            instance,
-            client_id: client.config().client_id.clone(),
-            session_timeout: config.session_timeout,
-            rebalance_timeout: config.max_poll_interval,
-        });
+        config.enable_auto_commit &= identity.group.is_some();
         let shared = Arc::new(Shared::new());
         if identity.instance.is_some() {
             client.static_members().add(&shared);
@@ -261,12 +295,7 @@ impl Consumer {
         &mut self,
         topics: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Result<(), ConsumerError> {
-        let name = |topic: &str| {
-            TopicName::new(topic).map_err(|error| ConfigError::new("topics", format!("{topic:?}: {error}")))
-        };
-        let topics: Result<BTreeSet<TopicName>, ConfigError> =
-            topics.into_iter().map(|topic| name(topic.as_ref())).collect();
-        self.set_subscription(topics?, None)
+        self.set_subscription(topic_names(topics)?, None)
     }
 
     /// Subscribes to all topics whose whole name matches a regular expression (RE2 syntax), and replaces an
@@ -280,20 +309,7 @@ impl Consumer {
         topics: BTreeSet<TopicName>,
         pattern: Option<String>,
     ) -> Result<(), ConsumerError> {
-        if topics.is_empty() && pattern.is_none() {
-            return Err(ConfigError::new("topics", "name at least one topic, or a pattern").into());
-        }
-        if self.identity.group.is_none() {
-            let reason = "a subscription needs a group; name one, or assign partitions";
-            return Err(ConfigError::new("group", reason).into());
-        }
-        let subscription = Subscription {
-            topics,
-            pattern,
-            rack: self.config.rack.as_deref().or(self.client.config().rack.as_deref()).map(Arc::from),
-            assignor: self.config.assignor.clone(),
-            reader: None,
-        };
+        let subscription = self.config.subscription(&self.client, topics, pattern)?;
         match &self.mode {
             Mode::Assigned => return Err(ConsumerError::AlreadyAssigned),
             // If the task has ended, its last notice holds the reason.
@@ -302,7 +318,10 @@ impl Consumer {
                 // Drops the partitions of a former membership whose end nobody waited for.
                 self.forget_all();
                 self.reader.set_group_managed(true);
-                self.mode = Mode::Subscribed(self.join(subscription.clone()));
+                let timeouts = self.config.timeouts();
+                let member =
+                    Member::join(&self.client, &self.identity, &self.shared, subscription.clone(), timeouts);
+                self.mode = Mode::Subscribed(member);
             }
         }
         if let Mode::Subscribed(member) = &self.mode {
@@ -314,24 +333,6 @@ impl Consumer {
         }
         self.subscription = Some(subscription);
         Ok(())
-    }
-
-    fn join(&self, subscription: Subscription) -> Member {
-        let (commands, queue) = mpsc::unbounded_channel();
-        let (notified, notices) = mpsc::unbounded_channel();
-        self.shared.application_works();
-        let membership = Membership::new(
-            self.identity.member.clone(),
-            self.identity.instance.clone(),
-            subscription,
-            self.config.timeouts(),
-            self.shared.now(),
-        );
-        let (client, identity) = (self.client.clone(), Arc::clone(&self.identity));
-        let shared = Arc::clone(&self.shared);
-        let task = Heartbeats::new(client, identity, membership, shared, queue, notified);
-        tokio::spawn(task.run());
-        Member { commands, notices }
     }
 
     /// Leaves the group and gives back all partitions, after a last automatic commit. The consumer can then

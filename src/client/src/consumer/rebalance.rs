@@ -245,7 +245,7 @@ async fn last_commit(answer: Answer, within: Duration) -> Result<(), CommitError
     }
 }
 
-async fn leave_group(member: &mut Member, for_now: bool) {
+pub(super) async fn leave_group(member: &mut Member, for_now: bool) {
     let until = Instant::now() + Timeouts::default().leave + LEAVE_GRACE;
     // If the task has already ended, the member has left.
     let _ = member.commands.send(Command::Leave { for_now });

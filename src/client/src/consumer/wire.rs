@@ -1,8 +1,11 @@
 //! Converts between the group protocol's messages and the membership state machine.
 
-use crate::{ClientError, proto};
+use super::ConsumerConfig;
+use crate::ids::{random_id, random_number};
+use crate::{Client, ClientError, proto};
 use bytes::Bytes;
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 use thalweg_types::group::member::{Answer, Outgoing};
 use thalweg_types::group::{GroupId, InstanceId, MemberEpoch, MemberId, Partitions, Subscription};
@@ -24,6 +27,23 @@ pub(super) struct Identity {
 }
 
 impl Identity {
+    /// Checks the settings, and draws the random ids.
+    pub(super) fn new(client: &Client, config: &ConsumerConfig) -> Result<Arc<Identity>, ClientError> {
+        let (group, instance) = config.check()?;
+        let client_id = client.config().client_id.clone();
+        let member_id = config.member_id.clone().unwrap_or_else(|| format!("{client_id}-{}", random_id()));
+        let member = MemberId::new(&member_id).or_else(|_| MemberId::new(&random_id()));
+        Ok(Arc::new(Identity {
+            group,
+            member: member.map_err(|_| ClientError::Protocol("the random member id is not legal"))?,
+            life: random_number(),
+            instance,
+            client_id,
+            session_timeout: config.session_timeout,
+            rebalance_timeout: config.max_poll_interval,
+        }))
+    }
+
     /// The group's id, or an empty string.
     pub(super) fn group_text(&self) -> &str {
         self.group.as_ref().map_or("", GroupId::as_str)

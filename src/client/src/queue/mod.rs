@@ -16,7 +16,7 @@ pub use notice::{JobPosition, WorkerNotice};
 pub use session::{JobId, JobLock, WorkerEvent, WorkerSession};
 
 use crate::setters::setters;
-use crate::trace::JobSpan;
+use crate::trace::{JobSpan, SpanFailure};
 use crate::{Client, ClientError, ConfigError, proto};
 use handlers::Tasks;
 use std::fmt;
@@ -134,9 +134,10 @@ impl JobError {
     pub fn not_begun() -> JobError {
         JobError { outcome: proto::Outcome::Return, ..JobError::failed("") }
     }
+}
 
-    /// The kind of the failure and its reason. `None` if the delivery does not count as failed.
-    pub(crate) fn as_failure(&self) -> Option<(&'static str, &str)> {
+impl SpanFailure for JobError {
+    fn as_failure(&self) -> Option<(&'static str, &str)> {
         match self.outcome {
             proto::Outcome::Release => Some(("failed", &self.reason)),
             proto::Outcome::Reject => Some(("rejected", &self.reason)),

@@ -1,8 +1,9 @@
-//! The span `process TOPIC` of a worker's job.
+//! The span `process TOPIC` of a handler's call.
 
 use super::propagation::{extract, sender_in};
+use super::receive::MAX_LINKS;
 use super::{TRACEPARENT, TRACESTATE, messaging, operation_type, parse_bytes, partition_id};
-use crate::{Client, Job, JobError};
+use crate::{Client, ConsumerRecord, Job, JobError};
 use opentelemetry::trace::{FutureExt, Link, SpanBuilder, SpanContext, SpanKind, Status, TraceContextExt};
 use opentelemetry::{Context, ContextGuard, KeyValue};
 use std::time::{Duration, SystemTime};
@@ -36,33 +37,85 @@ impl Job {
 #[derive(Debug)]
 pub(crate) struct JobSpan(Context);
 
+/// The error of a handler.
+pub(crate) trait SpanFailure {
+    /// The kind of the failure and its reason. `None` if the call does not count as failed.
+    fn as_failure(&self) -> Option<(&'static str, &str)>;
+}
+
 impl JobSpan {
     /// Starts a span that links to the record's sender. It is also the sender's child, unless the job has waited
     /// long. The rest of the record's context, such as its baggage, always applies. `None` without a tracer.
     pub(crate) fn begin(client: &Client, queue: &str, job: &Job) -> Option<JobSpan> {
-        let tracing = client.tracing();
-        if !tracing.is_on() {
+        if !client.tracing().is_on() {
             return None;
         }
         let current = Context::current();
         let sent = extract(&current, job.record.stored_headers().map(|header| (header.key, header.value)));
         let sender = sender_in(&sent, &current).or_else(|| job.trace_context());
         let parent = if job.has_waited_long() { &current } else { &sent };
-        let builder = SpanBuilder::from_name(format!("process {}", job.topic))
-            .with_kind(SpanKind::Consumer)
-            .with_links(Vec::from_iter(sender.map(Link::with_context)));
+        let span = JobSpan::start(client, queue, Some(&job.topic), Vec::from_iter(sender), parent, &sent)?;
+        span.0.span().set_attributes([
+            partition_id(job.partition),
+            KeyValue::new("thalweg.offset", job.record.offset),
+            KeyValue::new("thalweg.delivery_count", i64::from(job.delivery_count)),
+        ]);
+        Some(span)
+    }
+
+    /// Like [`begin`](Self::begin), for the records of a group. The span of several records only links to their
+    /// senders.
+    pub(crate) fn of_records(client: &Client, group: &str, records: &[ConsumerRecord]) -> Option<JobSpan> {
+        if !client.tracing().is_on() {
+            return None;
+        }
+        let current = Context::current();
+        let first = records.first()?;
+        if records.len() > 1 {
+            let senders = records.iter().filter_map(ConsumerRecord::trace_context).take(MAX_LINKS).collect();
+            let topic = records.iter().all(|one| one.topic == first.topic).then_some(first.topic.as_str());
+            let span = JobSpan::start(client, group, topic, senders, &current, &current)?;
+            span.0.span().set_attribute(KeyValue::new("messaging.batch.message_count", records.len() as i64));
+            return Some(span);
+        }
+        let headers = || first.headers.iter().map(|header| (&*header.key, header.value.as_deref()));
+        let sent = extract(&current, headers());
+        let sender = sender_in(&sent, &current).or_else(|| first.trace_context());
+        let was_delayed = headers().any(|(key, _)| key == DUE_HEADER.as_bytes());
+        let parent = if was_delayed { &current } else { &sent };
+        let span =
+            JobSpan::start(client, group, Some(first.topic.as_str()), Vec::from_iter(sender), parent, &sent)?;
+        span.0.span().set_attributes([
+            partition_id(first.partition),
+            KeyValue::new("thalweg.offset", first.offset.get()),
+        ]);
+        Some(span)
+    }
+
+    /// Starts a child of `parent`, and adds it to `context`. Records of several topics have no `topic`.
+    fn start(
+        client: &Client,
+        group: &str,
+        topic: Option<&str>,
+        senders: Vec<SpanContext>,
+        parent: &Context,
+        context: &Context,
+    ) -> Option<JobSpan> {
+        let builder =
+            SpanBuilder::from_name(topic.map_or("process".to_owned(), |topic| format!("process {topic}")))
+                .with_kind(SpanKind::Consumer)
+                .with_links(senders.into_iter().map(Link::with_context).collect());
         // The handler also gets a span that is not sampled, so that its own spans follow this decision.
-        let context = sent.with_span(tracing.start_even_if_unrecorded(builder, parent)?);
+        let context = context.with_span(client.tracing().start_even_if_unrecorded(builder, parent)?);
         let span = context.span();
         if span.is_recording() {
-            span.set_attributes(messaging("process", &job.topic));
+            let applies =
+                |one: &KeyValue| topic.is_some() || one.key.as_str() != "messaging.destination.name";
+            span.set_attributes(messaging("process", topic.unwrap_or_default()).into_iter().filter(applies));
             span.set_attributes([
                 operation_type("process"),
-                partition_id(job.partition),
                 KeyValue::new("messaging.client.id", client.config().client_id.clone()),
-                KeyValue::new("messaging.consumer.group.name", queue.to_owned()),
-                KeyValue::new("thalweg.offset", job.record.offset),
-                KeyValue::new("thalweg.delivery_count", i64::from(job.delivery_count)),
+                KeyValue::new("messaging.consumer.group.name", group.to_owned()),
             ]);
         }
         Some(JobSpan(context))
@@ -74,12 +127,12 @@ impl JobSpan {
     }
 
     /// Runs a handler's future in the span.
-    pub(crate) async fn run(
+    pub(crate) async fn run<E: SpanFailure>(
         self,
-        handling: impl Future<Output = Result<(), JobError>>,
-    ) -> Result<(), JobError> {
+        handling: impl Future<Output = Result<(), E>>,
+    ) -> Result<(), E> {
         let result = handling.with_context(self.0.clone()).await;
-        self.end(result.as_ref().err().and_then(JobError::as_failure));
+        self.end(result.as_ref().err().and_then(E::as_failure));
         result
     }
 

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! A [`Worker`](crate::Worker) runs each job in a span `process TOPIC`. That span is also a child of the sender,
-//! unless the job was delayed or redriven, or is older than 10 minutes.
+//! unless the job was delayed or redriven, or is older than 10 minutes. A [`Processor`](crate::Processor) does the
+//! same for each call of its handler, whatever the record's age. The span of a batch only links to the senders.
 //!
 //! To get these spans, install a tracer provider (`opentelemetry::global::set_tracer_provider`) before the
 //! client connects. To link them across processes, also install a propagator
@@ -24,7 +25,7 @@ mod receive;
 mod send;
 
 pub(crate) use call::Traced;
-pub(crate) use job::JobSpan;
+pub(crate) use job::{JobSpan, SpanFailure};
 pub(crate) use propagation::ContextHeaders;
 pub use propagation::extract;
 pub(crate) use receive::{Receiver, Receiving, process};

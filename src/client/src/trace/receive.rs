@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use thalweg_types::{PartitionId, TopicName};
 
 /// The most links of one span.
-const MAX_LINKS: usize = 128;
+pub(super) const MAX_LINKS: usize = 128;
 
 /// A running call for records. It makes no span if it is cancelled or returns no records.
 #[derive(Debug)]

@@ -67,3 +67,10 @@ async fn with_bootstrap_only_no_advertised_address_is_dialed() {
     assert!(reports.iter().all(|report| matches!(report.described, Err(ClientError::Config(_)))));
     assert_eq!(*dialed.lock(), BTreeSet::from(["localhost:1".to_owned()]));
 }
+
+#[test]
+fn the_handles_for_bindings_can_be_shared_between_threads() {
+    fn assert_shared<T: Send + Sync + 'static>() {}
+    assert_shared::<(thalweg_client::WorkerSession, thalweg_client::JobLock)>();
+    assert_shared::<(thalweg_client::Processor, thalweg_client::ProcessorSession, thalweg_client::Ticket)>();
+}
