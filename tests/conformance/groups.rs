@@ -10,7 +10,7 @@ use thalweg_client::trace::opentelemetry::Context;
 use thalweg_client::trace::opentelemetry::baggage::BaggageExt;
 use thalweg_client::{
     Batching, ConsumerConfig, ConsumerRecord, HandlerError, Header, Offset, OffsetReset, PartitionChange,
-    Processor, ProcessorConfig, ProcessorError, Record, Start, TransactionError, Work,
+    Processor, ProcessorConfig, ProcessorError, Record, Start, TransactionalProducerConfig, Work,
 };
 
 impl From<ProcessorError> for Failure {
@@ -237,35 +237,27 @@ impl Driver {
     }
 
     pub async fn transform(&self) -> Result<(), Failure> {
-        let mut stop = pin!(terminated());
-        let mut config =
-            ConsumerConfig::new(self.text("group")).enable_auto_commit(false).max_poll_records(50);
-        config.instance_id = self.job["instance_id"].as_str().map(str::to_owned);
-        config.session_timeout = self.time("session_timeout_ms").unwrap_or_default();
-        let mut consumer = self.client.consumer(config)?;
-        consumer.subscribe([self.text("topic")])?;
-        let mut producer = self.client.transactional_producer(self.text("transactional_id")).await?;
-        loop {
-            let records = tokio::select! {
-                biased;
-                _ = &mut stop => return Ok(consumer.close().await?),
-                records = consumer.poll(Duration::from_secs(1)) => records?,
-            };
-            let copied: Result<(), TransactionError> = async {
-                let mut transaction = producer.begin().await?;
-                for record in &records {
-                    let copy = Record::new(self.text("to")).partition(record.partition.get());
-                    transaction.send(copy.value(record.value.as_deref().unwrap_or_default())).await?;
-                    let _ = handle(record).await;
-                }
-                transaction.send_offsets(&consumer).await?;
-                transaction.commit().await
-            }
-            .await;
-            match copied {
-                Err(error) if error.retriable() => consumer.seek_to_committed(),
-                outcome => outcome?,
-            }
+        let stop = stop_signal(terminated());
+        let mut producer = TransactionalProducerConfig::new(self.text("transactional_id"));
+        if let Some(timeout) = self.time("delivery_timeout_ms") {
+            producer.producer.delivery_timeout = timeout;
+            producer.producer.request_timeout = producer.producer.request_timeout.min(timeout / 2);
         }
+        let to = self.text("to").to_owned();
+        let ignores_send_errors = self.job["ignores_send_errors"] == true;
+        let processor = self.member()?.listening();
+        // The task shows that the future can move between threads.
+        let task = tokio::spawn(async move {
+            let transformed = processor.transform_until(stop, producer, async move |record, transaction| {
+                let copy = Record::new(&to).partition(record.partition.get());
+                let sent = transaction.send(copy.value(record.value.as_deref().unwrap_or_default())).await;
+                if !ignores_send_errors {
+                    sent?;
+                }
+                handle(record).await
+            });
+            transformed.await
+        });
+        Ok(task.await.expect("the task does not panic")?)
     }
 }

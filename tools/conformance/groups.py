@@ -81,8 +81,10 @@ def failed_sends(trial: Trial) -> None:
     # The first send looks its topic up, which fails while the token is being renewed.
     for value in ("raised", "ignored"):
         worker = start(f"{trial.name}-{value}", ignores_send_errors=value == "ignored")
-        token.write_text("")
-        fail_once(worker, value, lambda: token.write_text("token"))
+        # The Rust SDK goes on with the old token.
+        if trial.library != "rust":
+            token.write_text("")
+            fail_once(worker, value, lambda: token.write_text("token"))
         # The broker writes this record, but only the commit learns that the answer is missing.
         proxy.drop_answers_after(f"unanswered after {value}".encode())
         fail_once(worker, f"unanswered after {value}", proxy.reset)

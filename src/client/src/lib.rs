@@ -73,6 +73,7 @@
 //! # }
 //! ```
 //!
+//! [`Processor::transform`] writes the handler's results exactly once.
 //! With [`Processor::start`] and [`Worker::start`], your own threads take the records and report their outcomes.
 //!
 //! # Poll in a consumer group

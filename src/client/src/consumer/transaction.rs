@@ -1,7 +1,7 @@
 //! The offsets that a consumer commits as a part of a transaction, and how it rewinds after a failed one.
 
 use super::Consumer;
-use super::commits::{Durable, Offsets, commit_request, not_had};
+use super::commits::{CommitLane, Durable, Offsets, commit_request, not_had};
 use super::error::CommitError;
 use super::hooks::OffsetAndMetadata;
 use super::wire::Identity;
@@ -98,8 +98,7 @@ impl Consumer {
         }
         let sent = offsets.iter().map(|(at, offset)| (at.clone(), offset.what.offset));
         self.remembered.borrow_mut().sent.extend(sent);
-        let (identity, durable) = (Arc::clone(&self.identity), self.commits.durable());
-        Ok(OffsetsToSend { identity, epoch, offsets, durable })
+        Ok(OffsetsToSend::new(Arc::clone(&self.identity), epoch, offsets, &self.commits))
     }
 
     /// Notes that the consumer loses a partition, if it has returned records whose offsets it has not
@@ -116,6 +115,15 @@ impl Consumer {
 }
 
 impl OffsetsToSend {
+    pub(super) fn new(
+        identity: Arc<Identity>,
+        epoch: Option<MemberEpoch>,
+        offsets: Offsets,
+        commits: &CommitLane,
+    ) -> OffsetsToSend {
+        OffsetsToSend { identity, epoch, offsets, durable: commits.durable() }
+    }
+
     /// The requests for the group, with at most the allowed number of offsets each.
     pub(crate) fn requests(&self) -> Vec<proto::CommitOffsetsRequest> {
         let offsets: Vec<_> = self.offsets.iter().collect();

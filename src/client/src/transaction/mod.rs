@@ -39,7 +39,8 @@ use tokio::time::Instant;
 ///
 /// By default, readers get the records of a transaction when it is committed, and never those of an aborted
 /// one. If the transaction also has the offsets of a consumer, a program that reads, processes and writes counts
-/// each record exactly once, even if it is killed and restarted:
+/// each record exactly once, even if it is killed and restarted. [`Processor::transform`](crate::Processor::transform)
+/// runs such a loop. You can also write it yourself:
 ///
 /// ```no_run
 /// use std::time::Duration;
@@ -401,7 +402,7 @@ impl<'a> Transaction<'a> {
     }
 
     /// Not an `async fn`: the failure must also be set if the future is dropped before its first poll.
-    fn add_offsets<'t>(
+    pub(crate) fn add_offsets<'t>(
         &'t mut self,
         offsets: Result<OffsetsToSend, TransactionError>,
     ) -> impl Future<Output = Result<(), TransactionError>> + Send + use<'t, 'a> {

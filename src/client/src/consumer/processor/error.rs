@@ -61,6 +61,9 @@ pub enum ProcessorError {
     /// A setting is invalid, the group refuses the member or a commit, or a partition cannot be read.
     #[error(transparent)]
     Consumer(#[from] ConsumerError),
+    /// A transaction has failed, and a further one would fail too.
+    #[error(transparent)]
+    Transaction(#[from] TransactionError),
     /// The processor was started before.
     #[error("a processor runs only once; make a new one")]
     AlreadyStarted,
@@ -135,6 +138,7 @@ impl ProcessorError {
             ProcessorError::HandlerFailed { error, .. } | ProcessorError::ListenerFailed(error) => error.code,
             ProcessorError::DeadLetter { code, .. } => *code,
             ProcessorError::Consumer(error) => error.code(),
+            ProcessorError::Transaction(error) => error.code(),
             ProcessorError::JobTimedOut { .. }
             | ProcessorError::AlreadyStarted
             | ProcessorError::TaskGone => None,

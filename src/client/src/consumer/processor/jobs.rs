@@ -3,7 +3,7 @@
 //! A job is a record, a batch or a [`PartitionChange`](super::PartitionChange), with all its attempts. A partition
 //! is in one job at a time.
 
-use super::ledger::Ledger;
+use super::ledger::{Commit, Ledger};
 use super::partition::{Entry, Partition};
 use super::{HandlerError, ProcessorError, Work};
 use crate::ConsumerRecord;
@@ -219,6 +219,22 @@ impl Ledger {
             });
         }
         self.jobs.insert(number, job);
+    }
+
+    /// Returns the offsets after the records of a job, for its transaction. Fails with the partitions that are lost.
+    pub(super) fn begin_commit_of(&mut self, number: JobNumber) -> Result<Commit, Vec<TopicPartition>> {
+        let Some(job) = self.jobs.get(&number) else { return Err(Vec::new()) };
+        let mut positions = Vec::new();
+        let mut lost = Vec::new();
+        for part in &job.parts {
+            let partition = &self.partitions[&part.at];
+            if partition.life != part.life {
+                lost.push(part.at.clone());
+            } else if let Some(position) = partition.uncommitted_given() {
+                positions.push((part.at.clone(), position));
+            }
+        }
+        if lost.is_empty() { Ok(self.commit_of(positions)) } else { Err(lost) }
     }
 
     /// Ends a job whose records are finished.

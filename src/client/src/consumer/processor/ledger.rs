@@ -127,14 +127,14 @@ impl Ledger {
         let partition = self.partitions.get_mut(at)?;
         let read = |partition: &Partition| (discriminant(&partition.read()), partition.restarts);
         let read_before = read(partition);
-        let was_ready = partition.is_ready();
+        let was_ready = partition.is_ready(self.mode.commits);
         self.bytes -= partition.bytes();
         let result = change(partition);
         self.bytes += partition.bytes();
         if read(partition) != read_before {
             self.changed_reads.insert(at.clone());
         }
-        if partition.is_ready() != was_ready {
+        if partition.is_ready(self.mode.commits) != was_ready {
             match was_ready.then(|| self.ready.iter().position(|ready| ready == at)).flatten() {
                 Some(index) => drop(self.ready.remove(index)),
                 None => self.ready.push_back(at.clone()),

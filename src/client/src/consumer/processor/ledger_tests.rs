@@ -170,6 +170,19 @@ impl Model {
         let (job, work) = self.running.remove(index);
         match work {
             Work::Change(_) => self.ledger.finish(job, Ok(()), self.now),
+            Work::Records(records) if self.ledger.mode.commits == Commits::Transactional => {
+                // A transaction has time for two records.
+                let handled = &records[..records.len().min(2)];
+                self.ledger.shorten(job, handled.len());
+                match self.ledger.begin_commit_of(job) {
+                    Ok(commit) if outcome.is_ok() => {
+                        self.note_finished(handled);
+                        self.store(&commit);
+                    }
+                    _ => self.ledger.shorten(job, 0),
+                }
+                self.ledger.finish(job, Ok(()), self.now);
+            }
             Work::Records(records) => {
                 if outcome.is_ok() {
                     self.note_finished(&records);
@@ -278,7 +291,7 @@ fn random_runs_keep_the_order_and_commit_only_finished_records() {
     for seed in 0..150 {
         println!("seed {seed}");
         let mut random = StdRng::seed_from_u64(seed);
-        let commits = Commits::Automatic;
+        let commits = if seed % 3 == 0 { Commits::Transactional } else { Commits::Automatic };
         let batching = Batching::default().max_records(if random.random() { 1 } else { 7 });
         let config = config().concurrency(random.random_range(1..4)).dead_letter("dead");
         let mut model = Model::new(config, Mode { batching, commits, reports_changes: random.random() });
@@ -291,7 +304,7 @@ fn random_runs_keep_the_order_and_commit_only_finished_records() {
             model.ledger.stop();
         }
         model.settle();
-        if !may_lose {
+        if !may_lose || commits == Commits::Transactional {
             assert!(model.finished.values().all(|count| *count == 1), "a record is repeated");
         }
         if stops_early {

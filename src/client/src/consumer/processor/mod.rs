@@ -19,6 +19,7 @@ mod member;
 mod partition;
 mod session;
 mod shared;
+mod transform;
 
 pub use config::{Batching, ProcessorConfig};
 pub use error::{HandlerError, ProcessorError};
@@ -173,6 +174,7 @@ impl Processor {
     }
 
     async fn commit_marked(&self, mark: impl FnOnce(&mut Ledger) -> bool) -> Result<bool, CommitError> {
+        self.check_no_transactions()?;
         let shared = &self.shared;
         if shared.ended.is_cancelled() {
             return Err(CommitError::NotMember);
@@ -192,6 +194,7 @@ impl Processor {
     /// Continues one of the member's partitions at an offset. In a handler, the seek is committed only if that call
     /// succeeds. An offset beyond the partition's end fails with `OFFSET_OUT_OF_RANGE`.
     pub async fn seek(&self, at: &TopicPartition, offset: Offset) -> Result<(), ConsumerError> {
+        self.check_no_transactions()?;
         if offset < Offset::ZERO {
             return Err(ConfigError::new("offset", "it must not be negative").into());
         }
@@ -200,6 +203,13 @@ impl Processor {
             true => Ok(()),
             false => Err(ConsumerError::NotAssigned { at: at.clone() }),
         }
+    }
+
+    fn check_no_transactions(&self) -> Result<(), ClientError> {
+        if self.shared.with(|ledger, _| ledger.mode.commits) == Commits::Transactional {
+            return Err(ConfigError::new("transform", "only its transactions may change the offsets").into());
+        }
+        Ok(())
     }
 
     /// Returns whether the processor is a working member of its group.

@@ -47,6 +47,7 @@ pub(super) enum Read {
 pub(super) enum Commits {
     Automatic,
     Manual,
+    Transactional,
 }
 
 /// A partition that the member has, or whose last job or notice has not ended.
@@ -162,9 +163,10 @@ impl Partition {
         !self.is_busy && self.notices == 0
     }
 
-    /// Whether a job can begin.
-    pub(super) fn is_ready(&self) -> bool {
-        self.stage == Stage::Owned && self.is_idle() && !self.queue.is_empty()
+    /// Whether a job can begin. A transaction also commits offsets without records, such as those of markers.
+    pub(super) fn is_ready(&self, commits: Commits) -> bool {
+        let has_moved = commits == Commits::Transactional && self.uncommitted_given().is_some();
+        self.stage == Stage::Owned && self.is_idle() && (!self.queue.is_empty() || has_moved)
     }
 
     /// Whether a job could begin if the partition had records.
@@ -338,6 +340,7 @@ impl Partition {
             Commits::Automatic if self.is_busy => self.held_at,
             Commits::Automatic => self.next_position(),
             Commits::Manual => self.marked,
+            Commits::Transactional => None,
         };
         position.filter(|position| self.committed != Some(position.offset))
     }
