@@ -41,8 +41,9 @@ pub(super) async fn run(
         tokio::select! {
             biased;
             () = &mut stop => session.stop(),
-            () = &mut serve => {}
+            // First, so that the loop does not time out a job that has ended.
             Some(ended) = handlers.tasks.join_next_with_id() => handlers.settle_ended(ended),
+            () = &mut serve => {}
             events = session.next() => {
                 let Some(events) = events? else { return Ok(()) };
                 for event in events {

@@ -111,8 +111,13 @@ impl HeldJobs {
 
     /// Gives up the jobs whose deadline has passed, and returns them.
     pub(super) fn time_out(&mut self, now: Instant) -> Vec<(JobId, JobPosition)> {
-        let overdue = self
-            .give_up(Delivery::TimedOut, |job| job.deadline.take_if(|deadline| *deadline <= now).is_some());
+        let overdue =
+            self.give_up(Delivery::TimedOut, |job| job.deadline.is_some_and(|deadline| deadline <= now));
+        for job in self.jobs.values_mut() {
+            if job.delivery == Delivery::TimedOut {
+                job.deadline = None;
+            }
+        }
         self.next_deadline = self.jobs.values().filter_map(|job| job.deadline).min();
         overdue
     }
@@ -125,7 +130,7 @@ impl HeldJobs {
     fn give_up(
         &mut self,
         delivery: Delivery,
-        mut is_chosen: impl FnMut(&mut HeldJob) -> bool,
+        is_chosen: impl Fn(&HeldJob) -> bool,
     ) -> Vec<(JobId, JobPosition)> {
         let mut chosen = Vec::new();
         for (id, job) in &mut self.jobs {

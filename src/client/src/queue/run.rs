@@ -128,7 +128,9 @@ impl<'a> Run<'a> {
     fn receive(&mut self, event: Result<Option<Event>, ClientError>) -> Result<(), ClientError> {
         match event {
             Ok(Some(Event::Delivered(delivered))) => {
-                delivered.deliveries.into_iter().for_each(|delivery| self.start(delivery))
+                for delivery in delivered.deliveries {
+                    self.start(delivery);
+                }
             }
             Ok(Some(Event::Settled(settled))) => self.answered(settled)?,
             Ok(Some(Event::Started(_))) => {}

@@ -62,7 +62,8 @@ pub enum WorkerEvent {
 pub struct JobId(pub(super) u64);
 
 /// The lock of a job, which the worker renews until the job is settled. Dropping it counts as
-/// [`JobError::failed`].
+/// [`JobError::failed`], except after [`WorkerEvent::LockLost`]: the queue has counted that delivery already. If the
+/// job has continued under a new lock since, dropping gives the record back without a further failure.
 #[derive(Debug)]
 #[must_use = "a lock that is dropped counts as a failed job"]
 pub struct JobLock {
