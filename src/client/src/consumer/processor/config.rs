@@ -44,7 +44,8 @@ pub struct ProcessorConfig {
     /// The time between two commits. Default 5 s.
     pub commit_interval: Duration,
     /// The time limit for a record or a batch, with all its attempts. After it, the processor leaves the group and
-    /// fails. A rebalance waits this long for a handler. Default 1 h; 1 s to 24 h.
+    /// fails. It also does so if work waits this long while no ticket of its session is open. A rebalance waits this
+    /// long for a handler. Default 1 h; 1 s to 24 h.
     pub job_timeout: Duration,
     /// How long the group waits for a member that has vanished. Default: the coordinators' setting, usually 45 s.
     pub session_timeout: Option<Duration>,

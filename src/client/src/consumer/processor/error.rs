@@ -40,7 +40,8 @@ pub enum ProcessorError {
     /// The application has failed to handle a [`PartitionChange`](super::PartitionChange).
     #[error("the listener for changed partitions has failed: {0}")]
     ListenerFailed(HandlerError),
-    /// A handler or the listener has exceeded the [`job_timeout`](super::ProcessorConfig::job_timeout).
+    /// A handler or the listener has exceeded the [`job_timeout`](super::ProcessorConfig::job_timeout), or the
+    /// application has taken no work from its session for that long.
     #[error("the work on {at} was not finished within the job_timeout of {timeout:?}")]
     JobTimedOut {
         /// The first partition of the work.

@@ -57,11 +57,11 @@ impl Job {
 impl Ledger {
     /// Starts the wait of the ready records for more. Call this after each change.
     pub(super) fn watch_batch(&mut self, now: Duration) {
-        let max_wait = self.mode.batching.max_wait;
-        self.batch_due = match self.ready.is_empty() {
-            true => None,
-            false => self.batch_due.or(Some(now.saturating_add(max_wait))),
-        };
+        if self.ready.is_empty() {
+            self.batch_due = None;
+        } else if self.batch_due.is_none() {
+            self.batch_due = Some(now.saturating_add(self.mode.batching.max_wait));
+        }
     }
 
     /// Whether [`take`](Self::take) has something to do.
@@ -145,11 +145,13 @@ impl Ledger {
     }
 
     fn begin_part(&mut self, at: TopicPartition, limit: usize) -> Option<Part> {
-        let (life, entries) = self.update(&at, |partition| (partition.life, partition.begin_job(limit)))?;
+        let life = self.partitions.get(&at)?.life;
+        let entries = self.update(&at, |partition| partition.begin_job(limit))?;
         Some(Part { at, life, entries })
     }
 
     fn begin(&mut self, parts: Vec<Part>, is_notice: bool) -> JobNumber {
+        self.untaken_for = None;
         self.last_job.0 += 1;
         self.jobs.insert(self.last_job, Job { parts, is_notice, failed_attempts: 0, age: None });
         self.last_job
@@ -174,6 +176,7 @@ impl Ledger {
     /// Takes the outcome of an attempt.
     pub(super) fn finish(&mut self, number: JobNumber, outcome: Result<(), HandlerError>, now: Duration) {
         let Err(error) = outcome else { return self.complete(number) };
+        self.undo_seeks(number);
         let Some(job) = self.jobs.get_mut(&number) else { return };
         let Some(first) = job.records().next().cloned() else {
             self.fail(ProcessorError::ListenerFailed(error));
@@ -200,9 +203,18 @@ impl Ledger {
         } else if records == 1 {
             self.letters.push(Letter { job: number, record: first, error });
         } else {
-            job.parts.iter_mut().flat_map(|part| &mut part.entries).for_each(|entry| entry.is_alone = true);
+            for entry in job.parts.iter_mut().flat_map(|part| &mut part.entries) {
+                entry.is_alone = true;
+            }
             self.shorten(number, 0);
             self.complete(number);
+        }
+    }
+
+    fn undo_seeks(&mut self, number: JobNumber) {
+        let Some(job) = self.jobs.get(&number) else { return };
+        for at in Vec::from_iter(job.parts.iter().map(|part| part.at.clone())) {
+            self.update(&at, Partition::undo_seek);
         }
     }
 
@@ -246,6 +258,7 @@ impl Ledger {
 
     /// Ends a job unfinished, and stops the processor.
     pub(super) fn abandon(&mut self, number: JobNumber) {
+        self.undo_seeks(number);
         let Some(job) = self.jobs.remove(&number) else { return };
         self.stop();
         for part in job.parts {
@@ -255,6 +268,26 @@ impl Ledger {
                 }
                 partition.end_job();
             });
+        }
+    }
+
+    /// Counts the time in which the application takes no work towards the job timeout. Otherwise it could keep its
+    /// partitions for ever.
+    pub(super) fn age_untaken_work(&mut self, elapsed: Duration, now: Duration) {
+        // Each job has its own timeout.
+        if !self.jobs.is_empty() || !self.has_work(now) {
+            self.untaken_for = None;
+            return;
+        }
+        let waited = self.untaken_for.map_or(Duration::ZERO, |waited| waited + elapsed);
+        self.untaken_for = Some(waited);
+        let timeout = self.config.job_timeout;
+        if waited <= timeout {
+            return;
+        }
+        let noticed = self.notices.front().and_then(|notice| notice.partitions().first());
+        if let Some(at) = noticed.or(self.ready.front()).cloned() {
+            self.fail(ProcessorError::JobTimedOut { at, timeout });
         }
     }
 

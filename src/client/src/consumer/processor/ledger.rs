@@ -36,7 +36,7 @@ pub(super) struct Ledger {
     pub(super) ready: VecDeque<TopicPartition>,
     /// The size of all queues.
     pub(super) bytes: usize,
-    /// The changes that the application has not got yet. At most a few for each rebalance within the job timeout.
+    /// The changes that the application has not got yet. The job timeout bounds their wait, and so their number.
     pub(super) notices: VecDeque<PartitionChange>,
     /// At most the concurrency.
     pub(super) jobs: BTreeMap<JobNumber, Job>,
@@ -47,6 +47,11 @@ pub(super) struct Ledger {
     /// When the ready records stop waiting for more.
     pub(super) batch_due: Option<Duration>,
     pub(super) last_job: JobNumber,
+    /// The time for which work has been due while the application had none.
+    pub(super) untaken_for: Option<Duration>,
+    /// Whether a partition has gone with records that were handed out and not committed, and no commit has told the
+    /// application.
+    has_dropped_records: bool,
     pub(super) is_stopping: bool,
     /// The first error that has stopped the processor.
     pub(super) failure: Option<ProcessorError>,
@@ -92,6 +97,8 @@ pub(super) struct Commit {
     /// The newest epoch in which one of the partitions was assigned.
     pub(super) epoch: MemberEpoch,
     pub(super) offsets: Offsets,
+    /// The partitions that the group has refused, because the member no longer has them.
+    pub(super) lost: BTreeSet<TopicPartition>,
 }
 
 impl Ledger {
@@ -109,6 +116,8 @@ impl Ledger {
             letters: Vec::new(),
             batch_due: None,
             last_job: JobNumber(0),
+            untaken_for: None,
+            has_dropped_records: false,
             is_stopping: false,
             failure: None,
             changed_reads: BTreeSet::new(),
@@ -128,16 +137,24 @@ impl Ledger {
         let read = |partition: &Partition| (discriminant(&partition.read()), partition.restarts);
         let read_before = read(partition);
         let was_ready = partition.is_ready(self.mode.commits);
+        let life_before = partition.life;
+        let had_uncommitted_records = partition.has_uncommitted_records();
         self.bytes -= partition.bytes();
         let result = change(partition);
         self.bytes += partition.bytes();
         if read(partition) != read_before {
             self.changed_reads.insert(at.clone());
         }
-        if partition.is_ready(self.mode.commits) != was_ready {
-            match was_ready.then(|| self.ready.iter().position(|ready| ready == at)).flatten() {
-                Some(index) => drop(self.ready.remove(index)),
-                None => self.ready.push_back(at.clone()),
+        if had_uncommitted_records && partition.life != life_before {
+            self.has_dropped_records = true;
+        }
+        let is_ready = partition.is_ready(self.mode.commits);
+        if is_ready && !was_ready {
+            self.ready.push_back(at.clone());
+        } else if was_ready && !is_ready {
+            // Not `retain`: the partition is usually the first one.
+            if let Some(index) = self.ready.iter().position(|ready| ready == at) {
+                self.ready.remove(index);
             }
         }
         if partition.stage == Stage::Lost && partition.is_idle() {
@@ -158,7 +175,9 @@ impl Ledger {
         }
         self.announce_revoked(&partitions);
         for (at, topic_id, since) in assigned {
-            if self.update(&at, |partition| partition.assign_again(topic_id, since)).is_none() {
+            if self.partitions.contains_key(&at) {
+                self.update(&at, |partition| partition.assign_again(topic_id, since));
+            } else {
                 self.partitions.insert(at.clone(), Partition::new(topic_id, since));
                 self.changed_reads.insert(at);
             }
@@ -260,24 +279,47 @@ impl Ledger {
 
     /// Sets the start offset that was found.
     pub(super) fn start(&mut self, at: &TopicPartition, position: Position, is_committed: bool) {
-        self.lacks_first_commit |= !is_committed;
+        if !is_committed {
+            self.lacks_first_commit = true;
+        }
         self.receive(at, |partition| partition.start(position, is_committed));
     }
 
     /// Continues a partition at an offset. Returns false if the member does not have it.
     pub(super) fn seek(&mut self, at: &TopicPartition, offset: Offset) -> bool {
         let is_had = self.partitions.get(at).is_some_and(|partition| partition.stage != Stage::Lost);
-        is_had && self.update(at, |partition| partition.seek(offset)).is_some()
+        if is_had {
+            self.update(at, |partition| partition.seek(offset));
+        }
+        is_had
     }
 
-    /// Lets the next commit include all records that were handed out. Returns false if some are lost.
+    /// Lets the next commit include all records that were handed out. Returns false if some are lost. Those of
+    /// a partition that has gone count only for the first call.
     pub(super) fn mark_all(&mut self) -> bool {
-        self.partitions.values_mut().fold(true, |has_all, partition| partition.mark_all() & has_all)
+        let mut has_all = !self.has_dropped_records;
+        self.has_dropped_records = false;
+        for partition in self.partitions.values_mut() {
+            if !partition.mark_all() {
+                has_all = false;
+            }
+        }
+        has_all
     }
 
-    /// Lets the next commit include this record and all before it. Returns false if that is too late.
-    pub(super) fn mark(&mut self, record: &ConsumerRecord) -> bool {
-        self.partitions.get_mut(&record.at()).is_some_and(|partition| partition.mark(record))
+    /// Lets the next commit include these records and all before them. Returns false if that is too late for some.
+    pub(super) fn mark(&mut self, records: &[ConsumerRecord]) -> bool {
+        let mut has_all = true;
+        for record in records {
+            let is_marked = match self.partitions.get_mut(&record.at()) {
+                Some(partition) => partition.mark(record),
+                None => false,
+            };
+            if !is_marked {
+                has_all = false;
+            }
+        }
+        has_all
     }
 
     /// Returns the offsets for a commit outside of a transaction. They must be sent in the order of these calls.
@@ -293,8 +335,12 @@ impl Ledger {
     /// Notes that these positions are sent.
     pub(super) fn commit_of(&mut self, positions: Vec<(TopicPartition, Position)>) -> Commit {
         self.last_commit += 1;
-        let mut commit =
-            Commit { number: self.last_commit, epoch: MemberEpoch::JOIN, offsets: Offsets::new() };
+        let mut commit = Commit {
+            number: self.last_commit,
+            epoch: MemberEpoch::JOIN,
+            offsets: Offsets::new(),
+            lost: BTreeSet::new(),
+        };
         for (at, position) in positions {
             self.update(&at, |partition| {
                 partition.begin_commit(commit.number, position.offset);
@@ -311,7 +357,7 @@ impl Ledger {
     /// Notes that the offsets of this commit need no repetition.
     pub(super) fn end_commit(&mut self, commit: &Commit) {
         for at in commit.offsets.keys() {
-            self.update(at, |partition| partition.end_commit(commit.number));
+            self.update(at, |partition| partition.end_commit(commit.number, commit.lost.contains(at)));
         }
     }
 

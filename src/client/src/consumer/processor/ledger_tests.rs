@@ -349,6 +349,103 @@ fn a_seek_counts_only_if_its_job_finishes() {
 }
 
 #[test]
+fn the_seek_of_a_failed_attempt_is_undone() {
+    for error in [HandlerError::failed(""), HandlerError::permanent("")] {
+        for max_records in [1, 2] {
+            let mut model = Model::started(config().dead_letter("dead"), Commits::Automatic);
+            model.ledger.mode.batching.max_records = max_records;
+            model.fetch(0, 4);
+            model.take();
+            for offset in [40, 50] {
+                assert!(model.ledger.seek(&at(0), Offset(offset)));
+            }
+            model.obey();
+            model.fetch(0, 2);
+            model.finish(0, Err(error.clone()));
+            // The model checks that no record is skipped.
+            model.settle();
+            assert_eq!(model.commit(), Some(END));
+            assert!(model.finished.values().all(|count| *count == 1), "a record is repeated");
+        }
+    }
+}
+
+#[test]
+fn a_commit_reports_a_running_job_whose_partition_was_lost_and_assigned_again() {
+    let mut model = Model::started(config(), Commits::Automatic);
+    model.fetch(0, 1);
+    model.take();
+    model.lose();
+    model.assign(0);
+    assert!(!model.ledger.mark(&[record(0, 0)]));
+    assert!(!model.ledger.mark_all());
+}
+
+#[test]
+fn a_commit_reports_the_uncommitted_records_of_an_idle_partition_that_has_gone() {
+    let ways: [fn(&mut Model); 2] = [Model::lose, |model| model.revoke(0)];
+    for go in ways {
+        for is_committed in [false, true] {
+            let mut model = Model::started(config(), Commits::Manual);
+            model.fetch(0, 2);
+            model.take();
+            model.finish(0, Ok(()));
+            if is_committed {
+                assert!(model.ledger.mark_all());
+            }
+            model.commit();
+            go(&mut model);
+            model.obey();
+            assert!(!model.ledger.partitions.contains_key(&at(0)));
+            assert_eq!(model.ledger.mark_all(), is_committed);
+            assert!(model.ledger.mark_all());
+        }
+    }
+}
+
+#[test]
+fn a_commit_reports_records_that_the_group_has_refused_in_the_background() {
+    let mut model = Model::started(config(), Commits::Automatic);
+    model.fetch(0, 1);
+    model.take();
+    model.finish(0, Ok(()));
+    let mut commit = model.ledger.begin_commit();
+    commit.lost.insert(at(0));
+    model.ledger.end_commit(&commit);
+    assert!(!model.ledger.mark(&[record(0, 0)]));
+    assert!(!model.ledger.mark_all());
+}
+
+#[test]
+fn work_that_nobody_takes_ends_the_processor() {
+    fn fails_within(model: &mut Model, seconds: u32) -> bool {
+        for _ in 0..seconds {
+            model.ledger.watch_batch(model.now);
+            model.ledger.age_untaken_work(Duration::from_secs(1), model.now);
+        }
+        matches!(model.ledger.failure, Some(ProcessorError::JobTimedOut { .. }))
+    }
+    for is_notice in [false, true] {
+        let mut model = Model::started(config().job_timeout(Duration::from_secs(2)), Commits::Automatic);
+        assert!(!fails_within(&mut model, 10));
+        model.fetch(0, 1);
+        assert!(!fails_within(&mut model, 3));
+        model.take();
+        model.finish(0, Ok(()));
+        if is_notice {
+            model.ledger.mode.reports_changes = true;
+            model.assign(2);
+        } else {
+            model.fetch(0, 1);
+        }
+        assert!(!fails_within(&mut model, 3));
+        assert!(fails_within(&mut model, 1));
+        assert!(model.ledger.outlook(model.now).is_drained);
+        assert_eq!(model.commit(), Some(1));
+    }
+}
+
+#[test]
 fn a_manual_commit_includes_markers_but_no_other_record() {
     let mut model = Model::started(config(), Commits::Manual);
     model.fetch(0, 4);
@@ -357,7 +454,7 @@ fn a_manual_commit_includes_markers_but_no_other_record() {
     }
     assert_eq!(model.commit(), Some(0));
     for (offset, is_accepted, expected) in [(1, true, 2), (0, true, 2), (5, false, 2), (3, true, 4)] {
-        assert_eq!(model.ledger.mark(&record(0, offset)), is_accepted);
+        assert_eq!(model.ledger.mark(&[record(0, offset)]), is_accepted);
         assert_eq!(model.commit(), Some(expected));
     }
     model.fetch(0, 2);

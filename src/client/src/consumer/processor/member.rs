@@ -11,7 +11,7 @@ use crate::consumer::records::Decoding;
 use crate::consumer::start_offsets::{Found, StartOffsets};
 use crate::consumer::{Member, missing_topics};
 use crate::reader::{Move, PartitionReader, ReaderEvent, Reset};
-use crate::{CommitError, ConsumerError, ReadError};
+use crate::{ClientError, CommitError, ConsumerError, ReadError};
 use futures_util::future::{BoxFuture, OptionFuture};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thalweg_types::group::Position;
 use thalweg_types::{ErrorCode, Refusal, TopicPartition};
+use tonic::Status;
 
 /// The longest sleep of the task.
 const TICK: Duration = Duration::from_millis(250);
@@ -56,11 +57,23 @@ pub(super) async fn run(shared: &Shared) -> Result<(), ProcessorError> {
     let mut task = Task::join(shared, dead_letters.as_ref())?;
     task.serve().await;
     let Task { mut member, .. } = task;
-    if let Err(error) = shared.commit().await {
+    if let Err(error) = commit_last(shared).await {
         shared.fail(ConsumerError::from(error));
     }
     leave_group(&mut member, true).await;
     shared.with(|ledger, _| ledger.failure.clone()).map_or(Ok(()), Err)
+}
+
+/// Commits within one request timeout, even if an earlier commit still waits for its answer.
+async fn commit_last(shared: &Shared) -> Result<bool, CommitError> {
+    let limit = shared.client.config().request_timeout;
+    match tokio::time::timeout(limit, shared.commit()).await {
+        Ok(outcome) => outcome,
+        Err(_) => {
+            let reason = format!("the last commit has got no answer within {limit:?}");
+            Err(ClientError::from_status(Status::deadline_exceeded(reason)).into())
+        }
+    }
 }
 
 impl<'a> Task<'a> {
@@ -99,9 +112,11 @@ impl<'a> Task<'a> {
     async fn serve(&mut self) {
         loop {
             let now = self.shared.membership.now();
-            let elapsed = (now - std::mem::replace(&mut self.last_turn, now)).min(LONGEST_TURN);
+            let elapsed = (now - self.last_turn).min(LONGEST_TURN);
+            self.last_turn = now;
             let orders = self.shared.with(|ledger, now| {
                 ledger.age_jobs(elapsed);
+                ledger.age_untaken_work(elapsed, now);
                 ledger.orders(now)
             });
             let outlook = self.carry_out(orders);
@@ -118,7 +133,9 @@ impl<'a> Task<'a> {
                 Some(outcome) = OptionFuture::from(self.committing.as_mut()) => self.commit_ended(outcome),
                 Some(()) = self.letters.next() => {}
                 found = poll_fn(|cx| self.start_offsets.poll_found(cx)) => {
-                    found.into_iter().for_each(|(at, found)| self.start(at, found));
+                    for (at, found) in found {
+                        self.start(at, found);
+                    }
                 }
                 () = tokio::task::coop::consume_budget(), if decodes => self.decode(),
                 event = self.reader.next_event(), if reads => self.receive(event),
@@ -133,7 +150,9 @@ impl<'a> Task<'a> {
         for (at, read) in reads {
             self.start_offsets.forget(&at);
             self.reader.forget(&at);
-            self.decoding.take_if(|decoding| *decoding.at() == at);
+            if self.decoding.as_ref().is_some_and(|decoding| *decoding.at() == at) {
+                self.decoding = None;
+            }
             match read {
                 Read::Nothing => {}
                 Read::FindStart(topic_id) => searches.push((at, topic_id)),
@@ -258,13 +277,17 @@ impl<'a> Task<'a> {
         }
         self.shared.with(|ledger, _| {
             ledger.receive(&at, |partition| {
-                records.into_iter().for_each(|record| partition.push(record));
+                for record in records {
+                    partition.push(record);
+                }
                 if let Some((offset, epoch)) = end {
                     partition.skip_to(offset, Some(epoch));
                 }
             });
         });
-        self.decoding = end.is_none().then_some(decoding);
+        if end.is_none() {
+            self.decoding = Some(decoding);
+        }
     }
 
     /// Stops the processor because a partition cannot be read, unless that read is obsolete.

@@ -157,8 +157,9 @@ impl Processor {
     /// Commits all records that the application has got, and waits for the answer. With a concurrency above 1, use
     /// [`commit_records`](Self::commit_records).
     ///
-    /// Returns false if some records may be read again: because the member no longer has their partition, or because
-    /// the cluster does not answer. In that case the processor goes on trying.
+    /// Returns false if some records may be read again. Either the member has lost or given back their partition
+    /// before they were committed, which the next call after that reports once. Or the cluster does not answer, and
+    /// the processor goes on trying.
     pub async fn commit(&self) -> Result<bool, CommitError> {
         if self.shared.config.concurrency > 1 {
             let reason = "other calls may not have finished their records; use commit_records";
@@ -169,8 +170,7 @@ impl Processor {
 
     /// Like [`commit`](Self::commit), for these records and all before them in their partitions.
     pub async fn commit_records(&self, records: &[ConsumerRecord]) -> Result<bool, CommitError> {
-        self.commit_marked(|ledger| records.iter().fold(true, |has_all, one| ledger.mark(one) & has_all))
-            .await
+        self.commit_marked(|ledger| ledger.mark(records)).await
     }
 
     async fn commit_marked(&self, mark: impl FnOnce(&mut Ledger) -> bool) -> Result<bool, CommitError> {
@@ -191,18 +191,23 @@ impl Processor {
         }
     }
 
-    /// Continues one of the member's partitions at an offset. In a handler, the seek is committed only if that call
-    /// succeeds. An offset beyond the partition's end fails with `OFFSET_OUT_OF_RANGE`.
+    /// Continues one of the member's partitions at an offset. An offset beyond the partition's end fails with
+    /// `OFFSET_OUT_OF_RANGE`.
+    ///
+    /// If a call has work of that partition, the seek belongs to that call, whoever makes it: it is committed only
+    /// after the call, and undone if the attempt fails. Only a [`commit`](Self::commit) after the seek makes it final
+    /// earlier. A seek in any other partition is final at once, even if the handler that makes it fails.
     pub async fn seek(&self, at: &TopicPartition, offset: Offset) -> Result<(), ConsumerError> {
         self.check_no_transactions()?;
         if offset < Offset::ZERO {
             return Err(ConfigError::new("offset", "it must not be negative").into());
         }
         self.shared.client.admin().check_not_beyond_end(at.topic.as_str(), at.partition, offset).await?;
-        match !self.shared.ended.is_cancelled() && self.shared.with(|ledger, _| ledger.seek(at, offset)) {
-            true => Ok(()),
-            false => Err(ConsumerError::NotAssigned { at: at.clone() }),
+        if self.shared.ended.is_cancelled() {
+            return Err(ConsumerError::NotAssigned { at: at.clone() });
         }
+        let is_assigned = self.shared.with(|ledger, _| ledger.seek(at, offset));
+        if is_assigned { Ok(()) } else { Err(ConsumerError::NotAssigned { at: at.clone() }) }
     }
 
     fn check_no_transactions(&self) -> Result<(), ClientError> {

@@ -50,6 +50,14 @@ pub(super) enum Commits {
     Transactional,
 }
 
+/// The state to which a partition returns if the attempt that has sought fails.
+#[derive(Debug)]
+struct BeforeSeek {
+    next_position: Option<Position>,
+    last_given: Option<Offset>,
+    has_jumped: bool,
+}
+
 /// A partition that the member has, or whose last job or notice has not ended.
 #[derive(Debug)]
 pub(super) struct Partition {
@@ -77,6 +85,10 @@ pub(super) struct Partition {
     held_at: Option<Position>,
     /// The offset of the last record that was handed out, if the queue continues after it.
     last_given: Option<Offset>,
+    /// The offset of the last record that was handed out, until the group has accepted a commit of it.
+    last_uncommitted: Option<Offset>,
+    /// Set from the first seek in an attempt until its outcome.
+    before_seek: Option<BeforeSeek>,
     /// The position that the application has asked to commit.
     marked: Option<Position>,
     /// Whether the position has jumped since then, so that the next mark may be lower.
@@ -85,6 +97,8 @@ pub(super) struct Partition {
     committed: Option<Offset>,
     /// The number and the offset of the last commit.
     sent: Option<(u64, Offset)>,
+    /// Whether the group has refused the last commit, because the member no longer has the partition.
+    is_refused: bool,
 }
 
 /// The memory that a waiting record takes, in bytes.
@@ -114,10 +128,13 @@ impl Partition {
             resume_at: None,
             held_at: None,
             last_given: None,
+            last_uncommitted: None,
+            before_seek: None,
             marked: None,
             has_jumped: false,
             committed: None,
             sent: None,
+            is_refused: false,
         }
     }
 
@@ -146,6 +163,7 @@ impl Partition {
         self.truncate(0);
         self.stage = Stage::Lost;
         self.life += 1;
+        self.last_uncommitted = None;
     }
 
     /// The size of the queue, in bytes.
@@ -172,6 +190,11 @@ impl Partition {
     /// Whether a job could begin if the partition had records.
     pub(super) fn is_starving(&self) -> bool {
         self.is_idle() && self.queue.is_empty() && matches!(self.read(), Read::From(..))
+    }
+
+    /// Whether the application has got records that the group has not accepted as committed.
+    pub(super) fn has_uncommitted_records(&self) -> bool {
+        self.last_uncommitted.is_some()
     }
 
     /// Whether the next record is handed out alone.
@@ -235,8 +258,23 @@ impl Partition {
 
     /// Drops the queue, and continues at this offset. A seek during a job is committed only if that job finishes.
     pub(super) fn seek(&mut self, offset: Offset) {
+        if self.is_busy && self.before_seek.is_none() {
+            self.before_seek = Some(BeforeSeek {
+                next_position: self.next_position(),
+                last_given: self.last_given,
+                has_jumped: self.has_jumped,
+            });
+        }
         self.replace_queue(Some(Position::at(offset)));
         self.has_jumped = true;
+    }
+
+    /// Takes back the seeks of an attempt that has failed, unless the application has committed them.
+    pub(super) fn undo_seek(&mut self) {
+        let Some(before) = self.before_seek.take() else { return };
+        self.replace_queue(before.next_position);
+        self.last_given = before.last_given;
+        self.has_jumped = before.has_jumped;
     }
 
     fn replace_queue(&mut self, fetched: Option<Position>) {
@@ -271,7 +309,10 @@ impl Partition {
         self.held_at = self.next_position();
         let entries = Vec::from_iter(self.queue.drain(..limit.min(self.queue.len())));
         self.bytes -= entries.iter().map(|entry| size(&entry.record)).sum::<usize>();
-        self.last_given = entries.last().map(|entry| entry.record.offset).or(self.last_given);
+        if let Some(last) = entries.last() {
+            self.last_given = Some(last.record.offset);
+            self.last_uncommitted = Some(last.record.offset);
+        }
         entries
     }
 
@@ -292,7 +333,10 @@ impl Partition {
     /// Ends the running job. Its records count as finished, unless they were put back or undone.
     pub(super) fn end_job(&mut self) {
         self.is_busy = false;
-        self.resume_at.take_if(|resume_at| self.bytes <= *resume_at);
+        self.before_seek = None;
+        if self.resume_at.is_some_and(|resume_at| self.bytes <= resume_at) {
+            self.resume_at = None;
+        }
     }
 
     /// The position after all records that were handed out.
@@ -300,21 +344,23 @@ impl Partition {
         self.queue.front().map(|entry| entry.from).or(self.fetched)
     }
 
-    /// Lets the next commit include all records that were handed out. Returns false if that is too late.
+    /// Lets the next commit include all records that were handed out. Returns false if the group has refused
+    /// some of them.
     pub(super) fn mark_all(&mut self) -> bool {
         if self.stage == Stage::Lost {
-            return self.uncommitted_given().is_none();
+            return true;
         }
         if let Some(given) = self.next_position() {
             self.marked = Some(given);
             self.held_at = Some(given);
             self.has_jumped = false;
+            self.before_seek = None;
         }
-        true
+        !(self.is_refused && self.has_uncommitted_records())
     }
 
     /// Lets the next commit include this record and all before it. Returns false if the record is from before a
-    /// seek or a loss of the partition.
+    /// seek or a loss of the partition, or if the group has refused the last commit.
     pub(super) fn mark(&mut self, record: &ConsumerRecord) -> bool {
         let after = Position::new(record.offset.advance(1), record.leader_epoch);
         let Some(given) = self.next_position() else { return false };
@@ -324,13 +370,14 @@ impl Partition {
         // Markers after the last record must not count as lag.
         let position = if self.last_given == Some(record.offset) { given } else { after };
         let is_behind = |old: Option<Position>| old.is_none_or(|old| old.offset < position.offset);
-        if std::mem::take(&mut self.has_jumped) || is_behind(self.marked) {
+        if self.has_jumped || is_behind(self.marked) {
             self.marked = Some(position);
         }
+        self.has_jumped = false;
         if is_behind(self.held_at) {
             self.held_at = Some(position);
         }
-        true
+        !self.is_refused
     }
 
     /// The position for the next commit outside of a transaction, unless the group has it.
@@ -357,9 +404,14 @@ impl Partition {
     }
 
     /// Notes that a commit needs no repetition. This counts only if no later one was sent.
-    pub(super) fn end_commit(&mut self, number: u64) {
-        if let Some((_, offset)) = self.sent.take_if(|(sent, _)| *sent == number) {
-            self.committed = Some(offset);
+    pub(super) fn end_commit(&mut self, number: u64, is_refused: bool) {
+        let Some((_, offset)) = self.sent.take_if(|(sent, _)| *sent == number) else { return };
+        self.committed = Some(offset);
+        self.is_refused = is_refused;
+        // After a seek, the position may be before the last record.
+        let has_all = self.uncommitted_given().is_none() || self.last_uncommitted < Some(offset);
+        if has_all && !is_refused {
+            self.last_uncommitted = None;
         }
     }
 }

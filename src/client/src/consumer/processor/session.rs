@@ -91,7 +91,8 @@ impl ProcessorSession {
     }
 
     /// Waits for work. At most [`concurrency`](super::ProcessorConfig::concurrency) tickets are open at the same
-    /// time. Cancel safe.
+    /// time. Cancel safe. If work waits for the [`job_timeout`](super::ProcessorConfig::job_timeout) while no ticket
+    /// is open, the processor fails.
     ///
     /// Returns `None` after a [stop](super::Processor::stop), when all tickets are finished and committed, and the
     /// member has left its group. If an error has stopped the processor, each call returns that error instead.
@@ -148,7 +149,8 @@ impl Ticket {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        self.shared.with(|ledger, now| match self.outcome.take() {
+        let outcome = self.outcome.take();
+        self.shared.with(|ledger, now| match outcome {
             Some(outcome) => ledger.finish(self.job, outcome, now),
             None => ledger.abandon(self.job),
         });

@@ -129,13 +129,21 @@ impl Shared {
         };
         let mut failure = None;
         if let CommitError::Partitions(refused) = &error {
-            let mut open = refused.clone();
-            open.retain(|(_, error)| !is_lost(Some(error.code)));
-            for (at, _) in &open {
-                commit.offsets.remove(at);
+            let mut open = Vec::new();
+            for (at, error) in refused {
+                if is_lost(Some(error.code)) {
+                    commit.lost.insert(at.clone());
+                } else {
+                    commit.offsets.remove(at);
+                    open.push((at.clone(), error.clone()));
+                }
             }
-            failure = (!open.is_empty()).then_some(CommitError::Partitions(open));
-        } else if !is_lost(error.code()) {
+            if !open.is_empty() {
+                failure = Some(CommitError::Partitions(open));
+            }
+        } else if is_lost(error.code()) {
+            commit.lost.extend(commit.offsets.keys().cloned());
+        } else {
             return Err(error);
         }
         self.with(|ledger, _| ledger.end_commit(&commit));

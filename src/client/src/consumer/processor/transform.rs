@@ -40,9 +40,10 @@ impl From<TransactionError> for Failure {
     fn from(error: TransactionError) -> Failure {
         // An undecided transaction may count, so its records must not be handled again.
         let is_undecided = matches!(error, TransactionError::Undecided(_));
-        match is_transient(error.retriable(), error.code()) && !is_undecided {
-            true => Failure::Transient(error.into()),
-            false => Failure::Fatal(error.into()),
+        if is_transient(error.retriable(), error.code()) && !is_undecided {
+            Failure::Transient(error.into())
+        } else {
+            Failure::Fatal(error.into())
         }
     }
 }
@@ -157,7 +158,9 @@ impl Processor {
                     timeouts = 0;
                 }
                 Err(Failure::Transient(error)) => {
-                    timeouts += u32::from(error.code() == Some(ErrorCode::TransactionTimedOut));
+                    if error.code() == Some(ErrorCode::TransactionTimedOut) {
+                        timeouts += 1;
+                    }
                     if timeouts >= MAX_TIMEOUTS {
                         return shared.fail(error);
                     }
@@ -185,10 +188,10 @@ impl Processor {
         let outcome = async {
             let handled = self.fill(&transaction, records, handler).await?;
             shared.with(|ledger, _| ledger.shorten(ticket.job, handled));
-            Ok(shared
-                .until_overdue(self.commit_job(&mut transaction, ticket))
-                .await
-                .ok_or(Failure::Overdue)??)
+            match shared.until_overdue(self.commit_job(&mut transaction, ticket)).await {
+                Some(outcome) => outcome.map_err(Failure::from),
+                None => Err(Failure::Overdue),
+            }
         }
         .await;
         if outcome.is_err() {
