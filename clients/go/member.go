@@ -339,7 +339,30 @@ func (m *member) seek(at place, offset int64) *Error {
 	}
 	if p.job != nil && p.beforeSeek == nil {
 		p.beforeSeek = &position{p.done, p.leaderEpoch}
+		if p.job.generation != p.generation {
+			// An outdated job must not move the partition when undoSeeks renews it.
+			p.job.nextOffset, p.job.leaderEpoch = p.done, p.leaderEpoch
+		}
 	}
+	m.continueAt(p, offset)
+	return nil
+}
+
+// undoSeeks takes back the seeks of a failed attempt. The partitions of its records continue after their jobs.
+func (m *member) undoSeeks(records []Record) {
+	for i := range records {
+		p := m.partitions[place{records[i].Topic, records[i].Partition}]
+		if p == nil || p.job == nil || p.beforeSeek == nil {
+			continue
+		}
+		m.continueAt(p, p.job.nextOffset)
+		p.done, p.leaderEpoch = p.beforeSeek.offset, p.beforeSeek.leaderEpoch
+		p.beforeSeek = nil
+		p.job.generation = p.generation
+	}
+}
+
+func (m *member) continueAt(p *partitionState, offset int64) {
 	p.generation++
 	p.lastUnmarked = offset
 	p.done, p.leaderEpoch, p.isSought, p.isResumed = offset, -1, true, false
@@ -349,7 +372,6 @@ func (m *member) seek(at place, offset int64) *Error {
 		m.count(p, -p.queuedBytes)
 		m.grant()
 	}
-	return nil
 }
 
 func (m *member) sendSeek(p *partitionState) {

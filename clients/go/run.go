@@ -129,6 +129,7 @@ func (r *runner) handle(ctx context.Context, records []Record) (isFinished bool,
 		if cause == nil {
 			return true, nil
 		}
+		r.undoSeeks(records)
 		r.member.log.Warn("thalweg: the handler has failed", "attempt", attempt, "error", handlerFailed(records, cause))
 		if _, isPermanent := errors.AsType[permanent](cause); isPermanent || attempt >= cmp.Or(r.options.Attempts, 3) {
 			return r.giveUp(ctx, records, cause)

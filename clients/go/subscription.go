@@ -229,6 +229,13 @@ func (s *subscription) abandon(j *job, failure error) {
 	s.changed.Broadcast()
 }
 
+// undoSeeks takes back the seeks of a failed attempt.
+func (s *subscription) undoSeeks(records []Record) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.member.undoSeeks(records)
+}
+
 // rewind leaves the job unfinished, and reads all partitions again from their committed offsets.
 func (s *subscription) rewind(j *job) {
 	s.mu.Lock()

@@ -306,7 +306,13 @@ export class Member {
     if (!partition || !(partition.isOwned || partition.job)) {
       throw new ThalwegError("UNKNOWN_PARTITION", `the member does not have the partition ${topic}-${index}`);
     }
-    if (partition.job) partition.beforeSeek ??= [partition.done, partition.leaderEpoch];
+    if (partition.job && !partition.beforeSeek) {
+      partition.beforeSeek = [partition.done, partition.leaderEpoch];
+      if (partition.job.generation !== partition.generation) {
+        // An outdated job must not move the partition when `undoSeeks` renews it.
+        [partition.job.nextOffset, partition.job.leaderEpoch] = partition.beforeSeek;
+      }
+    }
     partition.generation++;
     partition.lastUnmarked = offset;
     partition.isResumed = false;
@@ -316,6 +322,18 @@ export class Member {
     this.#sendSeek(partition);
     this.#count(partition, -partition.queuedBytes);
     this.#grant();
+  }
+
+  /** Takes back the seeks of a failed attempt. The partitions of its records continue after their jobs. */
+  undoSeeks(records: ConsumerRecord[]): void {
+    for (const record of records) {
+      const partition = this.#partitions.get(`${record.topic}-${record.partition}`);
+      if (!partition?.job || !partition.beforeSeek) continue;
+      this.seek(partition.topic, partition.index, partition.job.nextOffset);
+      [partition.done, partition.leaderEpoch] = partition.beforeSeek;
+      partition.beforeSeek = undefined;
+      partition.job.generation = partition.generation;
+    }
   }
 
   #sendSeek(partition: PartitionState): void {

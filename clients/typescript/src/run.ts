@@ -92,6 +92,7 @@ export class Run {
       try {
         result = await traced(records, subscription.group, this.#connection.server, () => this.#handler([...records]));
       } catch (cause) {
+        subscription.undoSeeks(records);
         this.#connection.log.warn(`attempt ${attempt} of ${this.#attempts}: ${handlerFailed(records, cause).message}`);
         if (attempt >= this.#attempts || (cause as PermanentError)?.isPermanentForThalweg)
           return this.#giveUp(records, cause);

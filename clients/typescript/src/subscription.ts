@@ -275,6 +275,11 @@ export class Subscription {
     this.#member.seek(topic, partition, offset);
   }
 
+  /** Takes back the seeks of a failed attempt. */
+  undoSeeks(records: ConsumerRecord[]): void {
+    this.#member.undoSeeks(records);
+  }
+
   #checkControlled(call: string): void {
     if (!this.#ended || this.#leaving.signal.aborted)
       throw new ThalwegError("CLOSED", `${call} works only while the consumer runs; at a stop, commit in onRevoked`);

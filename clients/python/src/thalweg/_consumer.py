@@ -120,6 +120,7 @@ class Consumer:
                 with traced(records, subscription.group, subscription.server):
                     result = handler(records[:])
             except Exception as cause:  # noqa: BLE001 (each failure of the application is retried)
+                subscription.undo_seeks(records)
                 if (pause := run.pause(records, cause, attempt)) is None:
                     if len(records) == 1 or not run.dead_letter:
                         return run.give_up(records, cause)

@@ -269,8 +269,11 @@ class Member:
         partition = self._partitions.get((topic, index))
         if not partition or not (partition.is_owned or partition.job):
             raise Error("UNKNOWN_PARTITION", f"the member does not have the partition {topic}-{index}")
-        if partition.job:
-            partition.before_seek = partition.before_seek or (partition.done, partition.leader_epoch)
+        if partition.job and not partition.before_seek:
+            partition.before_seek = partition.done, partition.leader_epoch
+            if partition.job.generation != partition.generation:
+                # An outdated job must not move the partition when `undo_seeks` renews it.
+                partition.job.next_offset, partition.job.leader_epoch = partition.before_seek
         partition.generation += 1
         partition.last_unmarked = offset
         partition.done, partition.leader_epoch, partition.is_sought, partition.is_resumed = offset, -1, True, False
@@ -279,6 +282,16 @@ class Member:
             partition.queued_records = 0
             self._send_seek(partition)
             self._count(partition, -partition.queued_bytes)
+
+    def undo_seeks(self, records: Sequence[Record]) -> None:
+        """Takes back the seeks of a failed attempt. The partitions of its records continue after their jobs."""
+        for place in {(record.topic, record.partition) for record in records}:
+            partition = self._partitions.get(place)
+            if partition and partition.job and partition.before_seek:
+                self.seek(*place, partition.job.next_offset)
+                partition.done, partition.leader_epoch = partition.before_seek
+                partition.before_seek = None
+                partition.job.generation = partition.generation
 
     def _send_seek(self, partition: PartitionState) -> None:
         assert self._send

@@ -208,6 +208,11 @@ class Subscription:
         with self._lock:
             self._member.seek(topic, partition, offset)
 
+    def undo_seeks(self, records: Sequence[Record]) -> None:
+        """Takes back the seeks of a failed attempt."""
+        with self._lock:
+            self._member.undo_seeks(records)
+
     def _check_controlled(self, call: str) -> None:
         if self._pid != os.getpid() or self._leaving.is_set():
             raise Error("CLOSED", f"{call} works only while the consumer runs; at a stop, commit in on_revoked")

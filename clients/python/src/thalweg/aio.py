@@ -403,6 +403,7 @@ class Consumer:
                 with traced(records, subscription.group, subscription.server):
                     result = await _awaited(handler(records[:]))
             except Exception as cause:  # noqa: BLE001 (each failure of the application is retried)
+                subscription.undo_seeks(records)
                 if (pause := run.pause(records, cause, attempt)) is None:
                     if len(records) == 1 or not run.dead_letter:
                         return await _in_thread(run.give_up, records, cause)
