@@ -107,6 +107,14 @@ def unfinished_lists(trial: Trial) -> None:
     trial.fill(["seek 3", "reject", "last"])
     trial.start("consume", **options).error()
     expect(lag(trial), 3, "the lag after a seek in a list that has failed")
+    # Only the first attempt seeks.
+    trial.name += "-3"
+    trial.create_topic()
+    trial.create_topic(suffix="-dead")
+    trial.fill(["seek 4", "reject", "third", "fourth", "last"])
+    member = trial.start("consume", dead_letter=f"{trial.name}-dead", batch_records=3, batch_wait_ms=300)
+    member.wait_until("it has the last record", lambda: "last" in member.values())
+    expect(member.stop().values()[-3:], ["third", "fourth", "last"], "finished records after a seek that has failed")
 
 
 def large_dead_letter(trial: Trial) -> None:
@@ -132,18 +140,26 @@ def notices(trial: Trial) -> None:
     values = [f"sleep 20 {number:03}" for number in range(400)]
     trial.fill(values)
     proxy = trial.proxy()
-    first = trial.start("consume", proxy.address, notices=True, concurrency=2)
+    # After a broken connection, a member of the Rust SDK keeps its partitions until its session has timed out.
+    keeps_partitions = trial.library == "rust"
+    options: Json = {"session_timeout_ms": 2_000} if keeps_partitions else {}
+    first = trial.start("consume", proxy.address, notices=True, concurrency=2, **options)
     first.wait("finished", 5)
     second = trial.start("consume", notices=True, loop=True)
     second.wait("assigned")
     second.stop()
     first.wait("assigned", 2)
+    revoked = len(first.events("revoked"))
+    proxy.refuses = keeps_partitions
     proxy.reset()
-    # A member of the Rust SDK keeps its partitions when a connection breaks.
-    if trial.library != "rust":
-        first.wait("assigned", 3)
-    first.wait_until("all records are finished", lambda: len(first.values() + second.values()) >= len(values))
-    expect(sorted(first.stop().values() + second.values()), values, "finished records")
+    if keeps_partitions:
+        first.wait("revoked", revoked + 1)
+        proxy.refuses = False
+    first.wait("assigned", 3)
+    first.wait_until("all records are finished", lambda: len({*first.values(), *second.values()}) == len(values))
+    finished = first.stop().values() + second.values()
+    # The uncommitted records of lost partitions are read again.
+    expect(sorted(set(finished) if keeps_partitions else finished), values, "finished records")
     for member in (first, second):
         owned: set[int] = set()
         for event in member.events():

@@ -81,7 +81,7 @@ def failed_sends(trial: Trial) -> None:
     # The first send looks its topic up, which fails while the token is being renewed.
     for value in ("raised", "ignored"):
         worker = start(f"{trial.name}-{value}", ignores_send_errors=value == "ignored")
-        # The Rust SDK goes on with the old token.
+        # The Rust SDK goes on with the old token. Its sends fail below, for a missing topic.
         if trial.library != "rust":
             token.write_text("")
             fail_once(worker, value, lambda: token.write_text("token"))
@@ -93,6 +93,15 @@ def failed_sends(trial: Trial) -> None:
 
     missing = trial.start("transform", group=f"{trial.name}-2", to=f"{trial.name}-missing", transactional_id=trial.name)
     expect(missing.error()["code"], "HANDLER_FAILED", "the error if the topic does not exist")
+    if trial.library == "rust":
+        options: Json = {"group": f"{trial.name}-3", "to": f"{trial.name}-missing", "ignores_send_errors": True}
+        ignoring = trial.start("transform", transactional_id=trial.name, **options)
+        expect(ignoring.error()["code"], "UNKNOWN_TOPIC", "the error if the handler ignores the failed send")
+        # That transaction has committed no offset.
+        options["to"] = f"{trial.name}-out"
+        repaired = trial.start("transform", transactional_id=trial.name, **options)
+        repaired.wait_until("the results count", lambda: trial.stored(suffix="-out") == values * 2)
+        repaired.stop()
 
 
 def frozen_transaction(trial: Trial) -> None:
