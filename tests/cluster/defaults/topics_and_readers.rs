@@ -1,8 +1,8 @@
 //! Replicas, added partitions, isolation and access rules, for callers that set no option.
 
 use crate::harness::{
-    Api, Cli, Cluster, Dev, Setup, copy_folder, eventually, fetch_request, group_json, program_under_test,
-    records, refused, released_program, within,
+    Api, Cli, Cluster, Commands, Dev, Setup, copy_folder, eventually, fetch_request, group_json,
+    program_under_test, records, refused, released_program, within,
 };
 use crate::kafka;
 use kafka_wire::create_partitions_request::CreatePartitionsTopic;
