@@ -105,6 +105,8 @@ def unfinished_lists(trial: Trial) -> None:
     trial.name += "-2"
     trial.create_topic()
     trial.fill(["seek 3", "reject", "last"])
+    # A group without members and offsets can be removed before its lag is read.
+    trial.cluster.run(f"group reset-offsets {trial.name} --topic {trial.name} --to-earliest --execute")
     trial.start("consume", **options).error()
     expect(lag(trial), 3, "the lag after a seek in a list that has failed")
     # Only the first attempt seeks.
