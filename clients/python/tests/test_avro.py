@@ -5,6 +5,7 @@ import os
 import unittest
 import uuid
 from collections import deque
+from copy import deepcopy
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from typing import Any
@@ -26,6 +27,14 @@ def record(name: str, *fields: object) -> object:
     return {"type": "record", "name": name, "fields": fields}
 
 
+def enum(name: str) -> object:
+    return {"type": "enum", "name": name, "symbols": ["X"]}
+
+
+ID = {"name": "id", "type": "int"}
+CREATED, DELETED = record("shop.Created", ID), record("shop.Deleted", ID)
+
+
 def encode(schema: object, value: object) -> bytes:
     return avro(json.dumps(schema), [])[0](value)
 
@@ -44,6 +53,10 @@ class Avro(unittest.TestCase):
             ({"type": "int", "logicalType": "time-millis"}, time(12, tzinfo=UTC), "tzinfo=None"),
             (DATE, NOON, r"value\.date"),
             (DECIMAL, b"12.34", "decimal.Decimal"),
+            (DECIMAL, Decimal("1.505"), "more than 2 digits after the point"),
+            (DECIMAL, Decimal(10000), "precision 6"),
+            (DECIMAL, Decimal("NaN"), "finite"),
+            ([INSTANT, "int"], 2**40, r"\('long', value\)"),
         ]:
             with self.subTest(kind), self.assertRaisesRegex(ValueError, rf"value\.at.*{remedy}"):
                 encode(record("R", {"name": "at", "type": kind}), {"at": value})
@@ -59,6 +72,64 @@ class Avro(unittest.TestCase):
         ]:
             write, read = avro(json.dumps(schema), [])
             self.assertEqual(repr(read(write(value))), repr(value))
+
+    def test_a_value_with_one_meaning_needs_no_branch(self) -> None:
+        why = {"name": "why", "type": ["null", "string"]}
+        for schema, value, branch in [
+            ([DATE, "long"], 5, "long"),
+            (["null", INSTANT, "int"], 5, "int"),
+            (["string", INSTANT], 5, "long"),
+            (["int", "long"], 5, "int"),
+            (["int", "long"], 2**40, "long"),
+            ([enum("A"), "string"], "Y", "string"),
+            ([{"type": "array", "items": "int"}, "bytes"], b"a", "bytes"),
+            ([record("Why", ID, why), CREATED], {"id": 1}, "shop.Created"),
+        ]:
+            with self.subTest(schema):
+                self.assertEqual(encode(schema, value), encode(schema, (branch, value)))
+
+    def test_a_value_with_several_meanings_needs_its_branch(self) -> None:
+        texts = {"type": "map", "values": "string"}
+        for schema, value in [
+            ([DATE, INSTANT], 5),
+            ([enum("A"), enum("B")], "X"),
+            (["string", enum("A")], "X"),
+            ([CREATED, DELETED], {"id": 1}),
+            ([CREATED, record("Why", ID, {"name": "why", "type": "string", "default": ""})], {"id": 1}),
+            ([CREATED, {"type": "map", "values": "int"}], {"id": 1}),
+            ([record("R", {"name": "a", "type": [enum("A"), enum("B")]}), texts], {"a": "X"}),
+        ]:
+            with self.subTest(schema):
+                self.assertRaisesRegex(TypeError, r"name one, as in \('.*', value\)", encode, schema, value)
+
+    def test_a_decoded_record_keeps_its_branch(self) -> None:
+        def events(*branches: object) -> object:
+            items = {"name": "all", "type": {"type": "array", "items": branches}}
+            return record("R", {"name": "first", "type": ["null", CREATED]}, items)
+
+        schema = events("shop.Created", DELETED)
+        value = {"first": None, "all": [("shop.Deleted", {"id": 1}), ("shop.Created", {"id": 1})]}
+        write, read = avro(json.dumps(schema), [])
+        for found in read(write(value)), resolved(schema, value, events(DELETED, "shop.Created")):
+            self.assertEqual(found["all"], [{"id": 1}] * 2)
+            self.assertEqual([one.type_name for one in found["all"]], ["shop.Deleted", "shop.Created"])
+            self.assertEqual(write(deepcopy(found)), write(value))
+        old = resolved(events("shop.Created"), {"first": None, "all": [{"id": 1}]}, schema)
+        self.assertEqual(old["all"][0].type_name, "shop.Created")
+        renamed = {"type": "record", "name": "shop.Gone", "aliases": ["Deleted"], "fields": [ID]}
+        self.assertEqual(resolved(DELETED, {"id": 1}, [CREATED, renamed]).type_name, "shop.Gone")
+        self.assertIs(type(avro(json.dumps(["null", CREATED]), [])[1](b"\2\2")), dict)
+
+    def test_zeros_at_the_end_of_a_decimal_do_not_count(self) -> None:
+        for schema in DECIMAL, {**DECIMAL, "type": "fixed", "name": "F", "size": 3}:
+            write, read = avro(json.dumps(schema), [])
+            for value in map(Decimal, ["1.500", "0.000", "-9999.990000", "0e9"]):
+                self.assertEqual(read(write(value)), value)
+
+    def test_a_timestamp_in_nanoseconds_takes_a_datetime(self) -> None:
+        for logical, value in [("timestamp-nanos", NOON), ("local-timestamp-nanos", NAIVE)]:
+            write, read = avro(json.dumps({"type": "long", "logicalType": logical}), [])
+            self.assertEqual(read(write(value.replace(microsecond=1))), 1_769_860_800_000_001_000)
 
     def test_days_and_months_do_not_become_each_other(self) -> None:
         plain = {"type": "fixed", "name": "D", "size": 12}

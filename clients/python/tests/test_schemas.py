@@ -89,8 +89,9 @@ class Schemas(unittest.IsolatedAsyncioTestCase):
             return {"type": "record", "name": name, "fields": [{"name": "a", **field}]}
 
         twins = [record("X", type="int"), record("Y", type="int")]
-        for schema, value in [(["null", "float"], 1e300), ("double", 2**53 + 1), (twins, {"a": 1})]:
+        for schema, value in [(["null", "float"], 1e300), ("double", 2**53 + 1)]:
             self.assertRaises(ValueError, encode, schema, value)
+        self.assertRaisesRegex(TypeError, "name one", encode, twins, {"a": 1})
         for schema, value, payload in [
             (twins, ("Y", {"a": 1}), b"\2\2"),
             ([{"type": "int", "logicalType": "date"}, "string"], "20200101", b"\2\x1020200101"),

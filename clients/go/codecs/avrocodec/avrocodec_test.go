@@ -50,6 +50,14 @@ func expect(t *testing.T, results [2]string, prefix string) {
 	}
 }
 
+func TestATextThatIsAlsoASymbolNeedsItsBranch(t *testing.T) {
+	const union = `[{"type":"enum","name":"E","symbols":["X"]},"string"]`
+	expect(t, roundTrip[any, any](union, "X"), `write a: "X" fits string and E`)
+	expect(t, roundTrip[any, any](union, "Y"), "map[string:Y]")
+	expect(t, roundTrip[any](union, object{"string": "X"}), "map[string:X]")
+	expect(t, roundTrip[any](union, object{"E": "X"}), "map[E:X]")
+}
+
 func TestAWriteThatWouldChangeAValueIsRefused(t *testing.T) {
 	expect(t, roundTrip[any](`"int"`, 3000000000), "write a:")
 	expect(t, roundTrip[any](`["null","int"]`, new(3000000000)), "write a:")

@@ -55,6 +55,11 @@ func (c comparison) union(schema *avro.UnionSchema, value reflect.Value) error {
 	if value.Kind() == reflect.Interface {
 		value = value.Elem()
 	}
+	if text := indirect(value); c.isWrite && text.Kind() == reflect.String && branch.Type() == avro.String {
+		if err := refuseSymbol(schema, text.String()); err != nil {
+			return err
+		}
+	}
 	if value.Kind() == reflect.Map {
 		if c.isWrite && branch.Type() == avro.Null && !value.IsNil() && value.Len() == 0 {
 			return errors.New(`an empty map names no branch of its union; use nil for null, or name one, as in {"map": value}`)
@@ -62,6 +67,16 @@ func (c comparison) union(schema *avro.UnionSchema, value reflect.Value) error {
 		value = member(value, branchName(branch))
 	}
 	return c.compare(branch, value)
+}
+
+// refuseSymbol checks a text that names no branch. The Avro package writes it as a string, even if an enum has it.
+func refuseSymbol(union *avro.UnionSchema, text string) error {
+	for _, branch := range union.Types() {
+		if enum, ok := dereference(branch).(*avro.EnumSchema); ok && slices.Contains(enum.Symbols(), text) {
+			return fmt.Errorf(`%q fits string and %s; name one, as in {"string": value}`, text, enum.FullName())
+		}
+	}
+	return nil
 }
 
 func (c comparison) record(schema *avro.RecordSchema, value reflect.Value) error {

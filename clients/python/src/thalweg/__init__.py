@@ -1,6 +1,7 @@
 """The Python client of Thalweg. Begin with `Client`. `thalweg.aio` has the same API for asyncio."""
 
 from ._admin import Partition, PartitionLag, Topic
+from ._avro import AvroRecord
 from ._client import Client
 from ._consumer import Consumer
 from ._dead_records import DeadRecord, Redrive, RefusedLetter
@@ -21,6 +22,7 @@ from ._transaction import Transaction, TransactionalProducer
 from ._worker import Worker
 
 __all__ = [
+    "AvroRecord",
     "Bookmark",
     "Cancellation",
     "Change",

@@ -5,12 +5,30 @@ import json
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from decimal import Decimal
+from numbers import Real
 from typing import Any, Self
 
 from ._avro_scalars import DURATION, exact_scalar, read_duration
 
 _ENUM_DEFAULT = "thalweg-default"
 _NUMBERS = ("int", "long", "float", "double")
+_RECORDS = ("record", "error")
+NAMED_RECORD = "thalweg-named"
+"""The logical type of the records that are read as an `AvroRecord`."""
+
+
+class AvroRecord(dict[str, Any]):
+    """A decoded Avro record whose type shares a union with other records. `Client.encode` keeps its branch."""
+
+    type_name: str = ""
+    """The full name of the record's type, such as `shop.Deleted`."""
+
+
+def read_named_record(fields: dict[str, Any], schema: Any, *_reader: object) -> AvroRecord:
+    """Returns the value of a `NAMED_RECORD`."""
+    record = AvroRecord(fields)
+    record.type_name = schema["name"]
+    return record
 
 
 class AvroCodec:
@@ -21,6 +39,7 @@ class AvroCodec:
         self._fastavro = fastavro
         self._has_keys = has_keys
         fastavro.read.LOGICAL_READERS[f"fixed-{DURATION}"] = read_duration
+        fastavro.read.LOGICAL_READERS.update({f"{kind}-{NAMED_RECORD}": read_named_record for kind in _RECORDS})
         self.named: dict[str, Any] = {}
         for used in references:
             self._parse(used)
@@ -32,6 +51,7 @@ class AvroCodec:
         self._is_bare = self._resolve(self._outer["fields"][0]["type"])["type"] == "bytes"
         for named in self.named.values():
             for field in named.get("fields", ()):
+                self._mark_named_records(field["type"])
                 first = field["type"][0] if isinstance(field["type"], list) and field["type"] else field["type"]
                 if isinstance(field.get("default"), str) and self._resolve(first)["type"] in ("bytes", "fixed"):
                     with suppress(UnicodeEncodeError):
@@ -83,6 +103,18 @@ class AvroCodec:
                 named["default"] = named[_ENUM_DEFAULT] if named[_ENUM_DEFAULT] in named["symbols"] else None
         return parsed
 
+    def _mark_named_records(self, schema: Any) -> None:
+        """Marks the records that share a union, where each is defined and where fastavro looks it up by name."""
+        if isinstance(schema, dict):
+            self._mark_named_records(schema.get("items") or schema.get("values"))
+        elif isinstance(schema, list):
+            for branch in schema:
+                self._mark_named_records(branch)
+            records = [one for one in map(self._resolve, schema) if one["type"] in _RECORDS]
+            if len(records) > 1:
+                for one in records:
+                    one["logicalType"] = self.named[one["name"]]["logicalType"] = NAMED_RECORD
+
     def _resolve(self, schema: Any) -> Any:
         if isinstance(schema, list):
             return {"type": "union", "branches": schema}
@@ -94,7 +126,7 @@ class AvroCodec:
         kind = schema["type"]
         if kind == "union" and value is not None:
             return self._in_union(value, [self._resolve(one) for one in schema["branches"] if one != "null"], path)
-        if kind in ("record", "error") and isinstance(value, Mapping):
+        if kind in _RECORDS and isinstance(value, Mapping):
             types = {field["name"]: field["type"] for field in schema["fields"]}
             if unknown := value.keys() - types.keys() - {"-type"}:
                 raise ValueError(f"{path}.{unknown.pop()}: record {schema['name']} has no such field")
@@ -124,12 +156,20 @@ class AvroCodec:
         if isinstance(value, tuple):
             name, inner = value
             return name, self._exact(inner, next((one for one in branches if _name(one) == name), "null"), path)
+        if isinstance(value, AvroRecord):
+            branches = [one for one in branches if _name(one) == value.type_name] or branches
         if len(branches) == 1:
             return _name(branches[0]), self._exact(value, branches[0], path)
         if self._has_keys:
             _check_key_number(value, branches, path)
         exact, refusals = {}, [f"{path} fits no branch of its union"]
+        if _is_number(value) and any(map(_is_plain_number, branches)):
+            if times := [one for one in branches if one["type"] in _NUMBERS and not _is_plain_number(one)]:
+                refusals.append(f"a number for a time needs its branch, as in ({_name(times[0])!r}, value)")
+            branches = [one for one in branches if _is_plain_number(one)]
         for one in branches:
+            if _lacks_required_field(one, value):
+                continue
             try:
                 exact[_name(one)] = self._exact(value, one, path)
             except ValueError as cause:
@@ -137,12 +177,11 @@ class AvroCodec:
         branches = [one for one in branches if _name(one) in exact and self._fits(exact[_name(one)], one)]
         if not branches:
             raise ValueError("; ".join(refusals))
-        # Each test leaves out branches that would change the value, as long as another one remains.
-        for keeps in (_keeps_type, _needs_no_default):
-            branches = [one for one in branches if keeps(one, value)] or branches
-        records = [one["name"] for one in branches if one["type"] == "record"]
-        if len(records) > 1:
-            raise ValueError(f"a value fits {' and '.join(records)}; name one, as in ({records[0]!r}, value)")
+        branches = [one for one in branches if _keeps_type(one, value)] or branches
+        if len(branches) > 1 and not all(map(_is_plain_number, branches)):
+            names = [_name(one) for one in branches]
+            # After a ValueError, an outer union would take another branch.
+            raise TypeError(f"{path} fits {' and '.join(names)}; name one, as in ({names[0]!r}, value)")
         chosen = _name(branches[self._usual_choice(exact[_name(branches[0])], branches) if len(branches) > 1 else 0])
         return chosen, exact[chosen]
 
@@ -181,10 +220,23 @@ def _check_key_number(value: object, branches: list[Any], path: str) -> None:
         )
 
 
+def _is_number(value: object) -> bool:
+    return isinstance(value, Real) and not isinstance(value, bool)
+
+
+def _is_plain_number(branch: Any) -> bool:
+    """Debezium and Kafka Connect can write a `connect.name` in place of a logical type."""
+    return branch["type"] in _NUMBERS and "logicalType" not in branch and "connect.name" not in branch
+
+
 def _keeps_type(branch: Any, value: object) -> bool:
-    """Returns False for a text that would become a date, and for a float that would become an integer."""
+    """Returns False if a text would become a date, a float an integer, or bytes an array."""
+    if branch["type"] == "array":
+        return not isinstance(value, bytes | bytearray)
     return branch["type"] not in ("int", "long") or not isinstance(value, str | float)
 
 
-def _needs_no_default(branch: Any, value: Any) -> bool:
-    return branch["type"] != "record" or all(field["name"] in value for field in branch["fields"])
+def _lacks_required_field(branch: Any, value: object) -> bool:
+    if branch["type"] not in _RECORDS or not isinstance(value, Mapping):
+        return False
+    return any(field["name"] not in value and "default" not in field for field in branch["fields"])

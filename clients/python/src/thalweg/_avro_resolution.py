@@ -13,7 +13,7 @@ from copy import deepcopy
 from dataclasses import dataclass, replace
 from typing import Any
 
-from ._avro import AvroCodec
+from ._avro import NAMED_RECORD, AvroCodec, read_named_record
 
 _HOOK = "thalweg-resolution"
 _NAMED_KINDS = ("fixed", "enum", "record", "error")
@@ -136,7 +136,7 @@ class Resolution:
                 record[name] = self._default(reader["name"], field, record[name])
             elif len(sources) > 1 or any(other["name"] in sources - {name} for other in reader["fields"]):
                 raise ValueError(f"the aliases of the field {name} are ambiguous")
-        return record
+        return read_named_record(record, reader) if reader.get("logicalType") == NAMED_RECORD else record
 
     def _default(self, record: str, field: Any, plain: object) -> object:
         key = record, field["name"]
