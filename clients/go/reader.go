@@ -43,8 +43,9 @@ func (s Start) check() *Error {
 // ReadOptions are the options of [Client.Read].
 type ReadOptions struct {
 	Start Start
-	// Bookmark is where the read resumes. If it is empty, the read begins at Start. The read moves it past each record
-	// that the loop receives.
+	// Bookmark is where the read resumes. If it is empty, the read begins at Start. It passes a record when the loop
+	// asks for the next one, so a resumed read repeats the record that was being handled. To store it together with a
+	// record's result, store a copy with cloned Offsets, in which the record's partition has record.Offset + 1.
 	Bookmark *Bookmark
 	// Partitions are the partitions to read. Default: all, including those that are added later.
 	Partitions []int32
@@ -94,19 +95,20 @@ type reader struct {
 	unchecked map[int32]bool
 }
 
-// deliver yields the records of a chunk, and moves the bookmark. It returns false if the loop has ended.
+// deliver yields the records of a chunk, and keeps the bookmark at the one that the loop handles. It returns false if
+// the loop has ended.
 func (r *reader) deliver(chunk fetched, yield func(*Record, error) bool) bool {
 	bookmark := r.options.Bookmark
-	if bookmark != nil && len(chunk.records) == 0 {
-		bookmark.advance(chunk, 0)
-	}
 	for at := range chunk.records {
 		if bookmark != nil {
-			bookmark.advance(chunk, at+1)
+			bookmark.advance(chunk, at)
 		}
 		if !yield(&chunk.records[at], nil) {
 			return false
 		}
+	}
+	if bookmark != nil {
+		bookmark.advance(chunk, len(chunk.records))
 	}
 	return true
 }

@@ -225,13 +225,18 @@ def reader(trial: Trial) -> None:
     expect(trial.start("read", offset=1).error()["code"], "OFFSET_OUT_OF_RANGE", "from a deleted offset")
     # The Rust SDK has bookmarks between chunks, and its driver takes none.
     if trial.library != "rust":
-        in_between, _, at_end = (event["bookmark"] for event in first.events("bookmark"))
+        at_first, at_last, at_end = (event["bookmark"] for event in first.events("bookmark"))
         expect([event["bookmark"] for event in idle.events("bookmark")], [at_end], "the bookmark without records")
-        expect(trial.start("read", bookmark=in_between).finish().values("record"), ["committed"], "from a bookmark")
+        expect(trial.start("read", bookmark=at_last).finish().values("record"), ["committed"], "from a bookmark")
+        failed = trial.start("read", bookmark=at_first, give_up=True).finish()
+        expect(failed.values("record"), ["3"], "the record that was being handled")
+        expect([event["bookmark"] for event in failed.events("bookmark")], [at_first], "the bookmark of a failed loop")
+        with_result = at_first | {"offsets": {"0": 4}}
+        expect(trial.start("read", bookmark=with_result).finish().values("record"), ["committed"], "after a result")
         # The bookmark is past the marker of the transaction, so this deletes nothing that it has not seen.
         trial.cluster.run(f"topic trim {trial.name} --all")
         expect(trial.start("read", offset=0, bookmark=at_end).finish().values("record"), [], "after a trim")
-        expect(trial.start("read", bookmark=in_between).error()["code"], "OFFSET_OUT_OF_RANGE", "after missed records")
+        expect(trial.start("read", bookmark=at_last).error()["code"], "OFFSET_OUT_OF_RANGE", "after missed records")
 
 
 def open_transaction(trial: Trial) -> None:

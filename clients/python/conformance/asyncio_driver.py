@@ -168,6 +168,8 @@ async def commands(client):
 async def read(client):
     async for record in client.read(topic, **events.read_options()):
         emit_record("record", record)
+        if job.get("give_up"):
+            break
         events.emit_bookmark()
     events.emit_bookmark()
 

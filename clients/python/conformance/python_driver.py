@@ -167,6 +167,8 @@ def commands(client):
 def read(client):
     for record in client.read(topic, **events.read_options()):
         emit_record("record", record)
+        if job.get("give_up"):
+            break
         events.emit_bookmark()
     events.emit_bookmark()
 

@@ -315,6 +315,7 @@ const jobs = {
     const emitBookmark = () => job.bookmark && emit("bookmark", { bookmark: job.bookmark });
     for await (const record of client.read(topic, options)) {
       emitRecord("record", record);
+      if (job.give_up) break;
       emitBookmark();
     }
     emitBookmark();

@@ -16,8 +16,9 @@ export interface ReadOptions {
   /** Where to start in each partition: at one of its ends, at an offset or at a time. Default: earliest. */
   start?: Start;
   /**
-   * The read resumes here, or at `start` if the bookmark is empty. It moves the bookmark past each record that the loop
-   * receives.
+   * The read resumes here, or at `start` if the bookmark is empty. The bookmark passes a record when the loop asks for
+   * the next one, so a resumed read repeats the record that was being handled. To store it together with a record's
+   * result, store a copy in which the offset of the record's partition is `record.offset + 1`.
    */
   bookmark?: Bookmark;
   /** The partitions to read. Default: all, including those that are added later. */
@@ -87,12 +88,13 @@ export class Reader {
       if (fetcher.positions.size === 0) return;
       for (const chunk of await this.#poll(fetcher)) {
         let count = 0;
-        if (this.#bookmark && chunk.records.length === 0) advance(this.#bookmark, chunk, count);
         for (const record of chunk.records) {
+          if (this.#bookmark) advance(this.#bookmark, chunk, count);
           if (signal?.aborted) return;
-          if (this.#bookmark) advance(this.#bookmark, chunk, ++count);
           yield record;
+          count++;
         }
+        if (this.#bookmark) advance(this.#bookmark, chunk, count);
       }
     }
   }

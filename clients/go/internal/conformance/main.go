@@ -29,6 +29,7 @@ type fields = map[string]any
 var (
 	job struct {
 		Bookmark                         *thalweg.Bookmark
+		GiveUp                           bool `json:"give_up"`
 		Job, Addresses, Topic, Group, To string
 		Bulk, Loop, Latest               bool
 		Concurrency, Records, Size       int
@@ -247,6 +248,9 @@ func read(ctx context.Context) error {
 			return err
 		}
 		emitRecord(ctx, "record", record)
+		if job.GiveUp {
+			break
+		}
 		emitBookmark()
 	}
 	emitBookmark()

@@ -21,15 +21,13 @@ def checked(bookmark: Bookmark, topic: str, topic_id: str, partitions: int) -> B
 
 
 def advancing(bookmark: Bookmark, chunks: list[Chunk]) -> Iterator[Record]:
-    """Yields the records. Before each one, moves the bookmark past it and the offsets without records that follow."""
+    """Yields the records. The bookmark stays at each one, with its epoch, until the caller asks for the next."""
     for chunk in chunks:
         if chunk.next == chunk.first:
             continue
         index = str(chunk.partition)
         bookmark["epochs"][index] = chunk.epoch
-        if not chunk.records:
-            bookmark["offsets"][index] = chunk.next
-        for following, record in enumerate(chunk.records, 1):
-            is_last = following == len(chunk.records)
-            bookmark["offsets"][index] = chunk.next if is_last else chunk.records[following].offset
+        for record in chunk.records:
+            bookmark["offsets"][index] = record.offset
             yield record
+        bookmark["offsets"][index] = chunk.next

@@ -105,8 +105,9 @@ class ReadOptions(TypedDict, total=False):
     start: Literal["earliest", "latest"] | int | datetime
     """Where to start in each partition: at one of its ends, at an offset or at a time. Default: earliest."""
     bookmark: Bookmark
-    """The read resumes here, or at `start` if the bookmark is empty. It moves the bookmark past each record that the
-    loop receives."""
+    """The read resumes here, or at `start` if the bookmark is empty. The bookmark passes a record when the loop asks
+    for the next one, so a resumed read repeats the record that was being handled. To store it together with a record's
+    result, store a copy in which the offset of the record's partition is `record.offset + 1`."""
     partitions: Sequence[int]
     """The partitions to read. Default: all, including those that are added later."""
     until_end: bool
