@@ -150,7 +150,7 @@ async fn partitions_are_added_without_force_only_if_no_record_depends_on_them() 
         "topic alter keys --config message.timestamp.type=CreateTime --config cleanup.policy=compact,delete",
     );
     dev.ok("topic trim keys --all");
-    dev.command("topic copy keys trimmed").run().refused(&["has deleted its first records"]);
+    dev.command("topic copy keys rest").run().refused(&["has deleted its first records"]);
 }
 
 fn values_of(data: Option<Data>) -> Vec<Vec<u8>> {
