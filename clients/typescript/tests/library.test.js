@@ -366,8 +366,7 @@ test("a table gives out whole records with their own bytes, until its client is 
   await assert.rejects(table.waitFor(sent), /await the send/);
   await table.waitFor(await sent);
   table.get("ä").value.fill(0);
-  const start = { topicId: (await client.describeTopic(topic)).id, offsets: { 0: 0 } };
-  assert.deepEqual([...table], await Array.fromAsync(client.read(topic, { start, untilEnd: true })));
+  assert.deepEqual([...table], await Array.fromAsync(client.read(topic, { untilEnd: true })));
   await own.close();
   assert.throws(() => table.size, { code: "CLOSED" });
 });
