@@ -60,6 +60,7 @@ impl Decoder for Raw {
 
 /// The refusal of a call because of missing rights; `None` if there was none within `wait`.
 async fn refusal(cluster: &Cluster, token: &str, call: &Call, wait: Duration) -> Option<ApiError> {
+    let began = std::time::Instant::now();
     let mut client = Grpc::new(cluster.channel.clone());
     client.ready().await.unwrap();
     // A stream stays open, so that the answer does not depend on its end.
@@ -84,6 +85,12 @@ async fn refusal(cluster: &Cluster, token: &str, call: &Call, wait: Duration) ->
         Err(_) => Ok(None),
     };
     let error = outcome.unwrap_or_else(|status| ApiError::from_status(&status))?;
+    // The registry looks itself up before it checks rights. On a busy machine, the controllers can be too slow for that.
+    let is_early = error.code == ErrorCode::CoordinatorNotAvailable && call.path.contains("SchemaService");
+    if is_early && began.elapsed() < wait {
+        tokio::time::sleep(ALLOWED_WAIT).await;
+        return Box::pin(refusal(cluster, token, call, wait.saturating_sub(began.elapsed()))).await;
+    }
     matches!(error.code, ErrorCode::PermissionDenied | ErrorCode::Unauthenticated).then_some(error)
 }
 
